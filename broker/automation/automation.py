@@ -5,6 +5,8 @@ the triggers that have new solutions (`runner.py`). So a trigger sees each state
 before the next client's. Each of the broker's own updates is an ordinary write with its own journal record. Its
 notifications are delivered as the follow-up of the request.
 
+The results of SPARQL constraints are written in the same way (`constraints.py`), before and after the triggers run.
+
 Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
 least half of the core's time to clients. Only if retention cannot keep pace in that half does a request wait for it.
 
@@ -13,10 +15,10 @@ All of this happens only during a *term*, while the broker is the writer.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pyoxigraph import Quad
 
@@ -38,6 +40,7 @@ from triplewire.broker.model import (
 from triplewire.broker.rights import Rights, graph_name_for_rights
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.telemetry.tracing import Trace
 
 from .append_guard import AppendGuard
@@ -47,13 +50,16 @@ from .retry import RetrySchedule, find_earliest, is_due
 from .runner import TriggerRunner
 from .trigger_update import TriggerUpdate
 
+if TYPE_CHECKING:
+    from .constraints import ConstraintRunner
+
 _DERIVING_COMPONENTS = {DerivedKind.INFERRED: "inference", DerivedKind.REPORT: "validation"}
 _TRIGGER_TOTALS = ("runs", "solutions", "waiting", "remaining", "failures", "stopped")
 _RETENTION_TOTALS = ("watched", "expired", "quads", "invalid", "failures")
 
 
 class Automation:
-    """A `RequestExecutor` that adds triggers and retention to a core.
+    """A `RequestExecutor` that adds triggers, retention and SPARQL constraints to a core.
 
     It also checks the derived graphs when the broker takes over as the writer.
 
@@ -66,7 +72,10 @@ class Automation:
         self._deletion_clock = store.dataset.deletion_clock
         self._core = core
         self._store = store
-        self._runner = TriggerRunner(core, store, config, self._record_trigger_write)
+        self._runner = TriggerRunner(core, store, config, self._record_trigger_write, self._take_constraint_messages)
+        self._constraints: ConstraintRunner | None = None
+        self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
+        self._replace_constraints()
         self._policies: list[RetentionPolicy] = []
         self._guards: dict[RetentionPolicy, AppendGuard] = {}
         self._replace_policies(config, ())
@@ -95,8 +104,8 @@ class Automation:
         return find_earliest((self._core.next_clock_tick_at_ns, self._next_work_at_ns))
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
-        """Apply a fast update on the calling thread, unless triggers or retention may have to follow it."""
-        if self._runner.triggers or any(policy.is_outpaced for policy in self._policies):
+        """Apply a fast update on the calling thread, unless an update of the broker may have to follow it."""
+        if self._runner.triggers or self._constraints or any(policy.is_outpaced for policy in self._policies):
             return None
         outcome = self._core.try_update_inline(update)
         self._schedule_next_work()
@@ -106,6 +115,8 @@ class Automation:
         """Execute one request, and then the broker's own updates. A failure of those does not fail the request."""
         if isinstance(request, JournalReplayRequest):
             self._stale_kinds = None
+            if self._constraints is not None:
+                self._constraints.reset()
         elif (
             isinstance(request, Update | GraphStoreWrite)
             and self._list_stale_kinds()
@@ -140,12 +151,40 @@ class Automation:
     def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
             self._do_scheduled_work()
+        self._run_constraints(may_subscribe=isinstance(request, ClockTick))
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
         if outpaced_policies := [policy for policy in self._policies if policy.is_outpaced]:
             for policy in outpaced_policies:
                 while policy.is_outpaced:
                     self._expire_batch(policy)
             self._runner.run_triggers(includes_backlog=False)
+        if self._runner.triggers or outpaced_policies:
+            self._run_constraints(may_subscribe=False)
+
+    # --- SPARQL constraints -------------------------------------------------------------------------------------
+
+    def _replace_constraints(self) -> None:
+        """Follow the store's validator, if it is not the one whose queries are running."""
+        validator = self._store.validator
+        if self._constraints is not None and self._constraints.validator is not validator:
+            self._constraints.reset()
+            self._constraints = None
+        if self._constraints is None and validator is not None and validator.has_queries:
+            from .constraints import ConstraintRunner
+
+            self._constraints = ConstraintRunner(self._core, self._store, self._runner.execute, self._write_results)
+
+    def _take_constraint_messages(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
+        return outcome if self._constraints is None else self._constraints.take_messages(outcome)
+
+    def _run_constraints(self, *, may_subscribe: bool) -> None:
+        if self._constraints is not None and not self._list_stale_kinds():
+            self._constraints.run(may_subscribe=may_subscribe)
+            self._chain_of_results = NO_CHAIN
+
+    def _write_results(self, write: Callable[[BeforeWriteCallback], None]) -> None:
+        """Write results as part of the chain that has caused them, so that a loop through a report is stopped."""
+        self._runner.write(write, self._chain_of_results)
 
     # --- changes of the settings, on the core thread ------------------------------------------------------------
 
@@ -168,6 +207,7 @@ class Automation:
             That outcome, without the triggers' messages, and followed by the notifications of their updates.
         """
         messages = self._runner.receive_request_outcome(outcome)
+        self._replace_constraints()
         kept_triggers = {name for name in trigger_updates if f"triggers.{name}" in unchanged_sections}
         self._runner.replace_triggers(trigger_updates, config.triggers, kept_triggers)
         self._replace_policies(config, unchanged_sections)
@@ -183,6 +223,7 @@ class Automation:
         if self._term is not None and not self._list_stale_kinds():
             self._runner.retry_due_work(self.clock())
             self._runner.run_triggers(includes_backlog=True)
+            self._run_constraints(may_subscribe=True)
         self._schedule_next_work()
         return CoreRequestOutcome(outcome.update_result, messages, self._runner.take_follow_up())
 
@@ -212,6 +253,8 @@ class Automation:
     def _switch_term(self) -> None:
         self._term = self._announced_term
         self._runner.reset()
+        if self._constraints is not None:
+            self._constraints.reset()
         for policy in self._policies:
             policy.reset()
         self._recompute_retry.reset()
@@ -223,6 +266,8 @@ class Automation:
             times.append(None if due_at_ns is None else self._deletion_clock.convert_deadline_ns(due_at_ns))
         if self._term is not None and self._list_stale_kinds():
             times.append(self._recompute_retry.retry_at_ns)
+        elif self._constraints is not None:
+            times.append(self._constraints.next_work_at_ns)
         self._next_work_at_ns = None if self._term is None else find_earliest(times)
 
     def _do_scheduled_work(self) -> None:
@@ -276,6 +321,8 @@ class Automation:
             self._chains_of_expired_times.pop(policy.name, None)
 
     def _record_trigger_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
+        if self._constraints is not None:
+            self._chain_of_results |= chain
         for policy in self._policies:
             if any(map(policy.is_expired_time, delta.inserted)):
                 earlier = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
@@ -292,6 +339,11 @@ class Automation:
             lag_s = max(policy["lag_s"] for policy in policies.values())
             report["retention"] = {"lag_s": lag_s, **_add_totals(policies, _RETENTION_TOTALS)}
         return report
+
+    def describe_constraints(self) -> dict[str, Any]:
+        """Return the state of the SPARQL constraints, which is empty if this broker evaluates none."""
+        constraints = self._constraints
+        return {} if constraints is None or self._announced_term is None else constraints.health()
 
     def describe_triggers(self, rights: Rights) -> list[dict[str, Any]]:
         """Return the text and the latest runs of each trigger.
@@ -315,6 +367,8 @@ class Automation:
         if self._announced_term is None:
             return {}
         problems = dict.fromkeys(_DERIVING_COMPONENTS.values(), "")
+        if (constraints := self._constraints) is not None:
+            problems["validation"] = constraints.describe_problem()
         for kind in (self._stale_kinds or [])[:1]:
             problems[_DERIVING_COMPONENTS[kind]] = self._recompute_retry.error
         return problems | {

@@ -23,12 +23,14 @@ from typing import Any, NamedTuple
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadMatcher, Row, Term
+from triplewire.broker.namespaces import SHACL
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
 # Forgetting more entries than this only delays the detection of a loop.
 _MAX_REMEMBERED_ENTRIES = 200_000
 # A more recent time may be the NOW() of the previous run.
 _MIN_AGE_OF_PAST_NS = NS_PER_SECOND
+_MESSAGE = NamedNode(f"{SHACL}resultMessage")  # each validation result has one
 
 
 class _Measure(NamedTuple):
@@ -126,6 +128,13 @@ class TriggerChain:
             for cycle in cycles:
                 cycle.made_up_terms.update(made_up)
         return TriggerChain(links)
+
+    def record_results(self, inserted: Iterable[Quad]) -> None:
+        """Count the validation results that this chain has caused, and their messages, among its made-up terms."""
+        if cycles := [link.cycle for link in self._links.values() if link.cycle is not None]:
+            terms = [term for quad in inserted if quad.predicate == _MESSAGE for term in (quad.subject, quad.object)]
+            for cycle in cycles:
+                cycle.made_up_terms.update(terms)
 
     def add_expiry(self, policy: str) -> TriggerChain:
         """Return the chain for a policy's deletion of the expired times that this chain has written."""

@@ -59,14 +59,20 @@ _MAX_TICK_DELAY_NS = 500_000_000
 class TriggerRunner:
     """The triggers of a broker, and the output for clients that its own updates have caused.
 
-    `on_run` is called with the delta and the chain of each batch that a trigger has written.
+    `on_run` is called with the delta and the chain of each batch that a trigger has written. Each outcome first passes
+    `filter_outcome`, which takes out the messages for the broker's other subscriptions.
 
     Raises:
         InvalidSetting: A trigger is invalid.
     """
 
     def __init__(
-        self, core: Core, store: EmbeddedStore, config: Config, on_run: Callable[[QuadDelta, TriggerChain], None]
+        self,
+        core: Core,
+        store: EmbeddedStore,
+        config: Config,
+        on_run: Callable[[QuadDelta, TriggerChain], None],
+        filter_outcome: Callable[[CoreRequestOutcome], CoreRequestOutcome],
     ) -> None:
         self.triggers: dict[SubscriberId, Trigger] = {
             name: Trigger(name, load_trigger_update(name, trigger, config), trigger.max_depth)
@@ -76,6 +82,7 @@ class TriggerRunner:
         self._core = core
         self._store = store
         self._on_run = on_run
+        self._filter_outcome = filter_outcome
         self._serial_numbers = count(1)
         self._request_serial_number = 0  # causes with a higher number belong to the current request
         self._follow_ups: list[FollowUp] = []
@@ -83,6 +90,7 @@ class TriggerRunner:
     def receive_request_outcome(self, outcome: CoreRequestOutcome) -> _AddressedMessages:
         """Give the triggers their messages from the outcome of a new request, and return those for clients."""
         self._request_serial_number = next(self._serial_numbers)
+        outcome = self._filter_outcome(outcome)
         messages = self._route_messages(outcome, NO_CHAIN)
         self._route_follow_up(outcome.follow_up)
         return messages
@@ -93,7 +101,12 @@ class TriggerRunner:
         self._route_own_outcome(outcome, chain)
         assert outcome.update_result is not None
         assert outcome.update_result.delta is not None, "the embedded store reports exact deltas"
+        chain.record_results(outcome.update_result.delta.inserted)
         return outcome.update_result.delta
+
+    def execute(self, request: CoreRequest) -> None:
+        """Let the core start or end a subscription of the broker itself."""
+        self._route_own_outcome(self._core.execute_request(request), NO_CHAIN)
 
     def take_follow_up(self) -> FollowUp | None:
         """Return the output for clients that has been collected since the last call, in order."""
@@ -144,8 +157,7 @@ class TriggerRunner:
 
     def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:
         return call_core_catching_errors(
-            f"the subscription of the trigger {trigger.name}",
-            lambda: self._route_own_outcome(self._core.execute_request(request), NO_CHAIN),
+            f"the subscription of the trigger {trigger.name}", partial(self.execute, request)
         )
 
     def _is_lagging(self, trigger: Trigger) -> bool:
@@ -227,6 +239,7 @@ class TriggerRunner:
     # --- messages -----------------------------------------------------------------------------------------------
 
     def _route_own_outcome(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> None:
+        outcome = self._filter_outcome(outcome)
         if messages := self._route_messages(outcome, chain):
             self._follow_ups.append(FollowUp(messages))
         self._route_follow_up(outcome.follow_up)

@@ -106,7 +106,8 @@ class _CoreSwap:
     def _swap_automation(self, outcome: CoreRequestOutcome, *, are_graphs_stale: bool) -> CoreRequestOutcome:
         broker, settings = self._broker, self._settings
         if broker.automation is None:
-            if not (settings.trigger_updates or settings.expiry_rules):
+            has_queries = settings.shapes is not None and settings.shapes.queries
+            if not (settings.trigger_updates or settings.expiry_rules or has_queries):
                 return outcome
             from triplewire.broker.automation.automation import Automation
 

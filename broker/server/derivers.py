@@ -11,7 +11,7 @@ from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.protocol import BeforeWriteCallback, Reasoner, Validator
+from triplewire.broker.store.protocol import BeforeWriteCallback, Reasoner, Validator, ignore_before_write
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 
 from .checked_settings import CheckedSettings
@@ -59,6 +59,14 @@ def check_derived_graph_limits(store: EmbeddedStore) -> None:
         if store.reasoner is not None:
             with _explain_limit(DerivedKind.INFERRED):
                 store.reasoner.recompute()
+
+
+def evaluate_shape_queries(store: EmbeddedStore) -> None:
+    """Add the results of SPARQL constraints and targets to the reports of a store that no broker is serving."""
+    assert store.validator is not None
+    with store.store_lock:
+        write = partial(store.write_derived_graphs, before_write=ignore_before_write)
+        store.validator.evaluate_queries_once(store.evaluate, write)
 
 
 class DeriverChange:

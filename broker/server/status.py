@@ -94,6 +94,9 @@ class BrokerStatus:
         )
         if (gate := self._broker.journal_replication_gate) is not None and "journal" in counters:
             counters["journal"] |= {"followers": gate.follower_count, "followers_behind": gate.max_follower_lag_records}
+        automation = self._broker.automation
+        if automation is not None and "validation" in counters:
+            counters["validation"] |= self._merge_reports(automation.describe_constraints)
         return self.health_monitor.report() | counters
 
     def _merge_reports(self, *reporters: Callable[[], Mapping[str, Any]]) -> dict[str, Any]:

@@ -150,7 +150,7 @@ class Broker:
             core.add_write_check(partial(check_precondition, store.dataset))
             self._digests = DigestReader(store.dataset.graph_digests)
         self.automation: Automation | None = None
-        if isinstance(store, EmbeddedStore) and _needs_automation(config):
+        if isinstance(store, EmbeddedStore) and _needs_automation(config, store):
             from triplewire.broker.automation.automation import Automation
 
             self.automation = Automation(core, store, config)
@@ -526,10 +526,11 @@ class Broker:
             yield
 
 
-def _needs_automation(config: Config) -> bool:
+def _needs_automation(config: Config, store: EmbeddedStore) -> bool:
     return (
         any(trigger.is_enabled for trigger in config.triggers.values())
         or any(policy.is_enabled for policy in config.retention.values())
+        or (store.validator is not None and store.validator.has_queries)
         or bool(config.journal.kafka)  # a new writer checks the derived graphs
     )
 

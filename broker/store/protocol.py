@@ -77,6 +77,8 @@ class Reasoner(GraphDeriver, Protocol):
 class Validator(GraphDeriver, Protocol):
     """The part of an embedded store that maintains the validation reports. `broker.validation` implements it."""
 
+    has_queries: bool  # whether the shapes have SPARQL constraints or targets, which need the automation
+
     def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
         """Return a delta together with its change of the reports. Limits apply only if it `is_refusable`."""
 
@@ -85,6 +87,9 @@ class Validator(GraphDeriver, Protocol):
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
         """Raise `ValidationFailed` if a delta from `add_results` must be refused to a sender with these rights."""
+
+    def evaluate_queries_once(self, evaluate: Callable[[Query], Bindings], write: Callable[[QuadDelta], None]) -> None:
+        """Add the results of the SPARQL constraints and targets to the reports of a store that has no core."""
 
     def count_stored_results(self) -> None:
         """Count the results again, because the dataset was filled without a write."""

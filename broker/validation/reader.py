@@ -33,7 +33,9 @@ from .extensions import (
 from .omissions import Cause, Omissions
 from .paths import PropertyPath, Step
 from .pattern_warning import warn_of_patterns_on_rewritten_literals
+from .query_reader import QueryReader
 from .recursion import MAX_SHAPE_DEPTH, find_negated_recursion, find_too_deep_references, mark_cycles
+from .shape_queries import ShapeQuery
 from .shapes import Constraint, Shape
 from .shapes_graph import MalformedValue, ShapesGraph
 from .vocabulary import DESCRIPTIVE_PROPERTIES, sh
@@ -62,10 +64,11 @@ _Value = TypeVar("_Value")
 
 
 class LoadedShapes(NamedTuple):
-    """All shapes, and a description of each part of the files that validation leaves out."""
+    """All shapes, a description of each part of the files that is left out, and the parts that need SPARQL."""
 
     shapes: list[Shape]
     unsupported: list[str]
+    queries: list[ShapeQuery]
 
 
 def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
@@ -75,14 +78,14 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
         InvalidSetting: A file cannot be read, or has malformed or unsupported parts that may not be skipped.
     """
     graph = ShapesGraph(config.shapes, limits.nesting)
-    reader = _ShapeReader(graph)
+    reader = _ShapeReader(graph, limits)
     roots = reader.list_roots()
     shapes = reader.read(roots)
     if not config.skip_unsupported:
         reader.omissions.require_supported()
     # SHACL 1.0 ignores these classes, so their faults must not stop the start.
     if further_roots := reader.list_unread_shape_classes():
-        reader = _ShapeReader(graph)
+        reader = _ShapeReader(graph, limits)
         shapes = reader.read([*roots, *further_roots])
     omissions = reader.omissions
     omissions.warn()
@@ -90,17 +93,33 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
     for predicate in _IGNORED_PROPERTIES:
         if count := sum(len(graph.get_values(node, predicate)) for node in graph.subjects):
             log.info("validation ignores %s, which the shapes have %d times", graph.format_term(predicate), count)
-    if not any(shape.has_targets for shape in shapes):
+    if reader.queries:
+        _warn_of_queries(config, len(reader.queries))
+    elif not any(shape.has_targets for shape in shapes):
         log.warning("no shape in %s has a target, so nothing is validated", ", ".join(config.shapes))
-    return LoadedShapes(shapes, omissions.list_descriptions())
+    return LoadedShapes(shapes, omissions.list_descriptions(), reader.queries)
+
+
+def _warn_of_queries(config: ValidationConfig, query_count: int) -> None:
+    """Warn of the settings that do not apply to SPARQL constraints and targets, although an operator may expect it."""
+    parts = f"the SPARQL constraints and targets of the shapes ({query_count})"
+    if config.refuse:
+        log.warning("validation.refuse does not cover %s: their violations only enter the report", parts)
+    if config.skip_unsupported:
+        log.warning(
+            "%s now apply, and validation.skip_unsupported no longer skips them; to turn one off, set sh:deactivated",
+            parts,
+        )
 
 
 class _ShapeReader:
     """The builder of the shapes of one graph. It reads a shape after those that refer to it, and so never recurses."""
 
-    def __init__(self, graph: ShapesGraph) -> None:
+    def __init__(self, graph: ShapesGraph, limits: LimitsConfig) -> None:
+        self.queries: list[ShapeQuery] = []  # set by `read`
         self._graph = graph
         self._omissions = Omissions()
+        self._query_reader = QueryReader(graph, self._omissions, limits)
         self._shapes: dict[Term, Shape] = {}
         self._unread: list[Term] = []
         self._key_counts: Counter[str] = Counter()
@@ -161,7 +180,9 @@ class _ShapeReader:
         omissions.remove_constraints(
             Cause.MALFORMED, find_too_deep_references(shapes), f"shapes are nested more than {MAX_SHAPE_DEPTH} deep"
         )
+        self._query_reader.record_nested_uses(shapes)
         omissions.remove_unsound_negations(shapes)
+        self.queries = self._query_reader.build(shapes)
         return shapes
 
     def _skip_properties_outside_shapes(self) -> None:
@@ -238,6 +259,10 @@ class _ShapeReader:
         for name in names:
             if name in CONDITION_BUILDERS:
                 self._read_constraints(node, shape, name)
+            elif name in ("sparql", "target"):
+                self._read_queries(node, shape, name)
+            elif name == "select" and any(graph.find_subjects(sh(link), node) for link in ("sparql", "target")):
+                continue  # the node is both a shape and a constraint or target
             elif name not in _KNOWN_PROPERTIES:
                 self._skip_property(node, shape, name)
             elif name not in _CONSTRAINT_PARAMETERS:
@@ -247,6 +272,13 @@ class _ShapeReader:
         has_known_nodes = is_path_valid and not has_computed_default and _NODE_SELECTING_PROPERTIES.isdisjoint(names)
         if not (is_switch_valid and is_severity_valid and has_known_nodes):
             self._skip_shape(shape)
+
+    def _read_queries(self, node: Term, shape: Shape, name: str) -> None:
+        read = self._query_reader.read_constraint if name == "sparql" else self._query_reader.read_target
+        for value in self._graph.get_values(node, sh(name)):
+            parameter = Parameter(name, value, node, self._graph, self._get_shape)
+            if self._read_annotations(shape, parameter):
+                read(shape, parameter)
 
     def _skip_foreign_constraints(self, node: Term, shape: Shape) -> None:
         """Record the constraints of a shape whose components are defined in the files, or by DASH."""
@@ -312,6 +344,7 @@ class _ShapeReader:
         """Leave out a whole shape, because it is unknown what its constraints apply to or what their failure means."""
         self._omissions.remove_constraints(Cause.CONSEQUENCE, shape.constraints, "its shape is left out")
         shape.target_nodes, shape.target_lookups = frozenset(), ()
+        self._query_reader.discard(shape)
 
     def _read_targets(self, node: Term, shape: Shape) -> None:
         nodes, _ = self._read_values(node, "targetNode", lambda target: self._graph.to_stored_term(target.value))

@@ -14,14 +14,15 @@ from .shapes import Constraint, Shape
 MAX_SHAPE_DEPTH = 50  # the interpreter uses Python's stack for references outside a cycle
 
 
-def _list_references(shape: Shape) -> Iterator[Shape]:
+def list_references(shape: Shape) -> Iterator[Shape]:
+    """Yield the shapes to which the constraints of a shape refer."""
     for constraint in shape.constraints:
         yield from constraint.condition.required_shapes
         yield from constraint.condition.negated_shapes
 
 
 def _find_descendants(shapes: Sequence[Shape]) -> dict[Shape, set[Shape]]:
-    return {shape: find_reachable(_list_references(shape), _list_references) for shape in shapes}
+    return {shape: find_reachable(list_references(shape), list_references) for shape in shapes}
 
 
 def find_negated_recursion(shapes: Sequence[Shape]) -> list[Constraint]:
@@ -30,7 +31,7 @@ def find_negated_recursion(shapes: Sequence[Shape]) -> list[Constraint]:
         constraint
         for shape in shapes
         for constraint in shape.constraints
-        if shape in find_reachable(constraint.condition.negated_shapes, _list_references)
+        if shape in find_reachable(constraint.condition.negated_shapes, list_references)
     ]
 
 

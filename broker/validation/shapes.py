@@ -38,10 +38,11 @@ class ValidationContext(Protocol):
 
 
 class Failure(NamedTuple):
-    """One way in which a constraint fails. `predicate` takes the place of the shape's path in the result."""
+    """One way in which a constraint fails. In the result, `predicate` and `messages` replace those of the shape."""
 
     value: Term | None = None
     predicate: NamedNode | None = None
+    messages: tuple[Term, ...] = ()
 
 
 # A function that takes the focus node and its value nodes.
@@ -72,11 +73,15 @@ class Condition:
 
 @dataclass(eq=False, slots=True)
 class Constraint:
-    """A condition in a shape. `key` identifies it among all constraints, and is the same after a restart."""
+    """A condition in a shape. `key` identifies it among all constraints, and is the same after a restart.
+
+    Only a SPARQL constraint has a `source`, which is its node in the shapes graph.
+    """
 
     shape: Shape
     condition: Condition
     key: str
+    source: Term | None = None
 
     @property
     def property_shape(self) -> Shape | None:

@@ -4,35 +4,42 @@ The reports are graphs of the dataset (`broker/derived_graphs.py`), so queries, 
 need to know nothing about shapes. They are also all that validation remembers: the checks to repeat are found in the
 data (dependencies.py), and their earlier results in the report (report.py). An update that is refused, fails or is
 rolled back therefore leaves nothing behind.
+
+The results of SPARQL constraints and targets are not part of that delta. They follow in a write of their own
+(query_results.py), and the validator leaves them as they are.
 """
 
 from __future__ import annotations
 
+import contextlib
 import math
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from pyoxigraph import DefaultGraph, Literal, NamedNode
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import CHECKS_NOTHING, SKIPPED_PARTS, DerivedKind, SourceGraph
-from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.derived_graphs import CHECKS_NOTHING, FAILURE, PENDING, SKIPPED_PARTS, DerivedKind, SourceGraph
+from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestTooLarge
+from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query
 from triplewire.broker.rights import Rights
 from triplewire.broker.store.computation import ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 from triplewire.broker.update.quad_sets import amend_quad_set
 
-from .counts import ResultCounts
+from .counts import ResultCounts, find_report_source
+from .data_graph import StoreReader
 from .dependencies import DependencyIndex
+from .query_results import Evaluation, QueryResults, build_pending_mark
 from .reader import LoadedShapes
 from .refusal import find_refusal
+from .report import find_query_digest, get_query_tag
 from .revision import ReportChange, ReportRevision, ValidationSetup
 from .vocabulary import sh
 
@@ -46,7 +53,10 @@ class ShapeValidator:
     def __init__(
         self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None, loaded_shapes: LoadedShapes
     ) -> None:
-        shapes, self._unsupported = loaded_shapes
+        shapes, self._unsupported, self._queries = loaded_shapes
+        self.has_queries = bool(self._queries)
+        self._query_tags = {query.tag for query in self._queries}
+        self._query_results: QueryResults | None = None
         self._shape_count = len(shapes)
         self._config = config.validation
         self._timeout_s = config.limits.update_s
@@ -55,7 +65,7 @@ class ShapeValidator:
         self._index = DependencyIndex(shapes)
         self._selection = select_source_graphs(config)[DerivedKind.REPORT]
         caveats = {SKIPPED_PARTS: Literal(len(self._unsupported))} if self._unsupported else {}
-        if not any(shape.has_targets and shape.constraints for shape in shapes):
+        if not self._queries and not any(shape.has_targets and shape.constraints for shape in shapes):
             caveats[CHECKS_NOTHING] = Literal(True)
         self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts, caveats)
         self._runner = ComputationRunner(dataset, evaluator, "the validation", "the shape")
@@ -93,6 +103,8 @@ class ShapeValidator:
             lambda revision: revision.validate_everything(delta, may_omit=may_omit), self._config.max_results, math.inf
         )
         outdated_sources = DerivedKind.REPORT.list_graphs(self._dataset.store).keys() - self._setup.list_sources()
+        is_followed = self._query_results is not None and self._query_results.is_open
+        self._spare_query_results(change, () if is_followed else self._setup.list_sources())
         return self._amend_delta(delta, change, outdated_sources)
 
     def detach(self) -> None:
@@ -107,9 +119,38 @@ class ShapeValidator:
         """
         if not self._concerns_reports(delta):
             return delta
-        limits = (self._config.max_results, self._timeout_s) if is_refusable else (math.inf, math.inf)
+        # The queries have a limit of their own, so that their results never cause an update to be refused.
+        query_result_count = 0 if self._query_results is None else self._query_results.result_count
+        max_results = self._config.max_results + query_result_count
+        limits = (max_results, self._timeout_s) if is_refusable else (math.inf, math.inf)
         change = self._run(lambda revision: revision.validate_delta(delta), *limits)
+        self._spare_query_results(change, ())
         return self._amend_delta(delta, change, [graph for graph in delta.dropped_graphs if graph in self._selection])
+
+    def open_query_results(self) -> QueryResults:
+        """Start to follow the results of the SPARQL constraints and targets. The caller must close the result."""
+        dataset, max_results = self._dataset, self._config.max_results
+
+        def compute_quads(compute: Callable[[StoreReader], Sequence[set[Quad]]]) -> Sequence[set[Quad]]:
+            return self._runner.run(lambda checkpoint: compute(StoreReader(dataset, checkpoint)), self._timeout_s)
+
+        self._query_results = QueryResults(dataset, self._queries, self._counts, max_results, compute_quads)
+        return self._query_results
+
+    def evaluate_queries_once(self, evaluate: Callable[[Query], Bindings], write: Callable[[QuadDelta], None]) -> None:
+        """Add the results of the SPARQL constraints and targets to the reports of a store that has no core."""
+        with contextlib.closing(self.open_query_results()) as results:
+
+            def record_failure(evaluation: Evaluation, error: BrokerError) -> None:
+                results.record_failure(evaluation, error.description)
+
+            for evaluation in results.update_sources()[0]:
+                try:
+                    results.receive(evaluation, BindingsDelta.first(evaluate(evaluation.request)))
+                except BrokerError as error:
+                    record_failure(evaluation, error)
+            while results.is_pending:
+                write(results.build_delta((), record_failure))
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
         """Raise `ValidationFailed` if the settings refuse new violations, and a delta from `add_results` has any."""
@@ -141,6 +182,7 @@ class ShapeValidator:
             "over_limit": self._over_limit_count,
             "busy_s": round(self._busy_s, 3),
             "background": self._runner.fork_count,
+            "queries": len(self._queries),
             "skipped": len(self._unsupported),
             "unsupported": self._unsupported[:_MAX_UNSUPPORTED_IN_HEALTH],
         }
@@ -177,6 +219,25 @@ class ShapeValidator:
             raise
         finally:
             self._busy_s += time.perf_counter() - started_at
+
+    def _spare_query_results(self, change: ReportChange, unfollowed_sources: Iterable[SourceGraph]) -> None:
+        """Correct a change that has replaced whole reports, so that it keeps what the queries have put there.
+
+        New reports, and those of `unfollowed_sources`, are marked as pending.
+        """
+        if not self._queries:
+            return
+        spared = {quad for quad in change.deleted if get_query_tag(find_query_digest(quad)) in self._query_tags}
+        change.deleted.difference_update(spared, [q for q in change.deleted if q.predicate in (PENDING, FAILURE)])
+        store, conforms = self._dataset.store, sh("conforms")
+        for report in {quad.graph_name for quad in spared}:
+            assert isinstance(report, NamedNode)
+            change.inserted.discard(Quad(report, conforms, Literal(True), report))
+            change.deleted.discard(Quad(report, conforms, Literal(False), report))
+        sources = {find_report_source(quad.graph_name) for quad in change.inserted if quad.predicate == conforms}
+        new_sources = [source for source in sources if source is not None and source not in self._counts.by_source]
+        marks = (build_pending_mark(DerivedKind.REPORT.name_graph(s)) for s in (*new_sources, *unfollowed_sources))
+        change.inserted.update(mark for mark in marks if mark not in store)
 
     def _amend_delta(self, delta: QuadDelta, change: ReportChange, ended_sources: Iterable[SourceGraph]) -> QuadDelta:
         """Add a change of the reports to a delta, and drop the reports of `ended_sources`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import tempfile
+import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -17,7 +18,9 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.derived_graphs import (
     CHECKS_NOTHING,
     DASHBOARDS_GRAPH,
+    FAILURE,
     OMITTED_CHECKS,
+    PENDING,
     REPORT_GRAPH,
     SKIPPED_PARTS,
     DerivedKind,
@@ -43,6 +46,7 @@ from .output import discard_output
 _Nodes: TypeAlias = dict[Term, dict[str, list[Term]]]
 
 _EXIT_VIOLATIONS = 1
+_POLL_INTERVAL_S = 0.1
 _VIOLATION = NamedNode(f"{SHACL}Violation")
 _MAX_LISTED_GRAPHS = 3
 _UNUSABLE_NAME_ADVICE = (
@@ -75,6 +79,15 @@ _EXISTING_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 )
 @click.option("--shapes", multiple=True, type=_EXISTING_FILE, help="With FILES: a file of shapes. Can be repeated.")
 @click.option("--skip-unsupported", is_flag=True, help="Accept that unsupported constraints are left out.")
+@click.option(
+    "--wait",
+    "wait_s",
+    metavar="SECONDS",
+    type=click.FloatRange(min=0),
+    default=300,
+    show_default=True,
+    help="How long to wait until a broker has evaluated its SPARQL constraints.",
+)
 @click.argument("files", nargs=-1, type=_EXISTING_FILE)
 def validate(
     *,
@@ -83,6 +96,7 @@ def validate(
     format_: str,
     shapes: tuple[Path, ...],
     skip_unsupported: bool,
+    wait_s: float,
     files: tuple[Path, ...],
     access: CredentialAndTlsOptions,
 ) -> int:
@@ -91,12 +105,12 @@ def validate(
     Without FILES, this prints the current report of a broker that has validation.shapes. With FILES, it validates
     those RDF files together against --shapes, and needs no broker.
 
-    The exit code is 2 if there is no violation, but something could not be checked.
+    The exit code is 2 if there is no violation, but something could not be checked. It is always 2 if a SPARQL
+    constraint could not be evaluated.
     """
     if bool(files) != bool(shapes):
         raise click.UsageError("give both FILES and --shapes, or neither to print the report of a running broker")
     sources = [_parse_source(graph) for graph in graphs]
-    query = _build_report_query(sources)
     if files:
         settings = {
             "shapes": list(map(str, shapes)),
@@ -104,11 +118,11 @@ def validate(
             "skip_unsupported": skip_unsupported,
             "max_results": sys.maxsize,
         }
-        triples, graph_names = _validate_files(files, settings, query)
+        triples, graph_names = _validate_files(files, settings, _build_report_query(sources))
     else:
         authorization = access.create_token_source(EndpointUrls.from_url(url))
         with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
-            triples = client.construct(query)
+            triples = _read_current_reports(client, sources, wait_s)
             graph_names = [] if sources else [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]
     nodes = _index_triples(triples)
     results_by_source = {
@@ -136,7 +150,7 @@ def validate(
         gaps.append(_describe_unchecked_graphs(unchecked_graphs, _UNUSABLE_NAME_ADVICE))
     elif unchecked_graphs:  # the operator has chosen the graphs
         print("warning:", _describe_unchecked_graphs(unchecked_graphs, "see validation.graphs"), file=sys.stderr)
-    if gaps and not violation_count:
+    if gaps and (not violation_count or any(report[FAILURE.value] or report[PENDING.value] for report in reports)):
         raise ConfigError("; ".join(gaps))
     for gap in gaps:
         print(f"warning: {gap}", file=sys.stderr)
@@ -151,13 +165,24 @@ def _parse_source(name: str) -> SourceGraph:
     return NamedNode(iri) if iri else DefaultGraph()
 
 
-def _build_report_query(sources: Sequence[SourceGraph]) -> str:
+def _read_current_reports(client: SparqlClient, sources: Sequence[SourceGraph], wait_s: float) -> list[Triple]:
+    """Return the triples of the reports as soon as none is pending, or as they are after `wait_s`."""
+    deadline = time.monotonic() + wait_s
+    while True:
+        triples = client.construct(_build_report_query(sources))
+        if all(triple.predicate != PENDING for triple in triples) or time.monotonic() >= deadline:
+            return triples
+        while time.monotonic() < deadline and client.construct(_build_report_query(sources, f"?report {PENDING} ?o")):
+            time.sleep(_POLL_INTERVAL_S)
+
+
+def _build_report_query(sources: Sequence[SourceGraph], pattern: str = "?s ?p ?o") -> str:
     """Build the query for the triples of some reports, or of all. One query sees all of them at the same moment."""
     reports = " ".join(str(DerivedKind.REPORT.name_graph(source)) for source in sources)
     all_reports = f"""GRAPH ?report {{ ?report <{SHACL}conforms> ?conforms }}
         FILTER(STRSTARTS(STR(?report), "{REPORT_GRAPH.value}"))"""
     selection = f"VALUES ?report {{ {reports} }}" if sources else all_reports
-    return f"CONSTRUCT {{ ?s ?p ?o }} {{ {{ {selection} }} GRAPH ?report {{ ?s ?p ?o }} }}"
+    return f"CONSTRUCT {{ {pattern} }} {{ {{ {selection} }} GRAPH ?report {{ {pattern} }} }}"
 
 
 def _validate_files(
@@ -165,6 +190,7 @@ def _validate_files(
 ) -> tuple[list[Triple], list[Term]]:
     """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
     from triplewire.broker.server.app import open_store
+    from triplewire.broker.server.derivers import evaluate_shape_queries
 
     with tempfile.TemporaryDirectory(prefix="triplewire-") as directory:
         settings = {
@@ -175,7 +201,8 @@ def _validate_files(
         load_into_directory({file: choose_rdf_format(file, None) for file in files}, Path(directory))
         store = open_store(build_section(Config, settings))
         try:
-            dataset = store.dataset.store  # type: ignore[union-attr]  # it is embedded
+            evaluate_shape_queries(store)  # type: ignore[arg-type]  # it is embedded
+            dataset = store.dataset.store  # type: ignore[union-attr]
             return list(dataset.query(query)), list(dataset.named_graphs())  # type: ignore[arg-type]  # triples
         finally:
             store.close()
@@ -218,6 +245,9 @@ def _describe_unchecked_shapes(reports: Sequence[dict[str, list[Term]]], *, is_s
         )
     if counts := list_values(OMITTED_CHECKS):
         gaps.append(f"the results of {sum(map(int, counts))} failed checks do not fit into validation.max_results")
+    if list_values(PENDING):
+        gaps.append("the results of the SPARQL constraints are not current yet: raise --wait")
+    gaps += [f"not fully evaluated: {escape_control_characters(text)}" for text in sorted(set(list_values(FAILURE)))]
     return gaps
 
 

@@ -46,6 +46,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
     "broker.automation": ("broker.engine", "broker.journal", "broker.store", "broker.update", "jsap", "spu"),
+    "broker.automation.constraints": ("broker.automation", "broker.engine", "broker.store", "broker.validation", "spu"),
     "broker.history": ("broker.journal", "broker.store", "spu"),
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),

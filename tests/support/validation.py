@@ -37,7 +37,15 @@ class ValidatingBroker(automation.AutomatedBroker):
 
     def __init__(self, directory, shapes, validation=None, **sections):
         settings = {"shapes": [write_shapes(directory, shapes)], **(validation or {})}
-        super().__init__(validation=settings, sparql={"prefixes": PREFIXES}, **sections)
+        sparql = {"prefixes": PREFIXES, **sections.pop("sparql", {})}
+        super().__init__(validation=settings, sparql=sparql, **sections)
+
+    def settle(self):
+        """Do the work that is due, and finish the background evaluations."""
+        self.advance()
+        while self.tasks:
+            self.finish_background_tasks()
+            self.advance()
 
     def read_graph(self, graph=DefaultGraph()):  # noqa: B008 - immutable
         return [quad.triple for quad in self.store.dataset.store.quads_for_pattern(None, None, None, graph)]

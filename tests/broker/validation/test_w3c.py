@@ -1,4 +1,4 @@
-"""The W3C's tests of SHACL Core. The data arrives by the Graph Store Protocol, and the report is a graph."""
+"""The W3C's tests of SHACL Core and SHACL-SPARQL. The data arrives by the Graph Store Protocol."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ from urllib.parse import urlparse
 from urllib.request import url2pathname
 
 import pytest
-from pyoxigraph import RdfFormat, parse, serialize
+from pyoxigraph import NamedNode, RdfFormat, parse, serialize
 from support.requirements import SHACL_DATA
 from support.validation import ValidatingBroker, summarize_results
 
 from triplewire.broker.derived_graphs import REPORT_GRAPH
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
 from triplewire.broker.namespaces import SHACL
 from triplewire.broker.update.canonical import canonicalize_quads
@@ -19,14 +20,16 @@ from triplewire.broker.update.canonical import canonicalize_quads
 pytestmark = pytest.mark.needs_data("shacl")
 
 TEST_VOCABULARY = "http://www.w3.org/ns/shacl-test#"
-CORE = SHACL_DATA / "core"
 CASES = sorted(
-    path.relative_to(CORE).with_suffix("").as_posix()
-    for path in CORE.glob("*/*.ttl")
+    path.relative_to(SHACL_DATA).with_suffix("").as_posix()
+    for path in SHACL_DATA.glob("*/*/*.ttl")
     if "sht:Validate" in path.read_text(encoding="utf-8")
 )
 # docs/use/validation.md explains these.
-KNOWN_FAILURES = {"property/datatype-ill-formed": "the store does not tell xsd:byte from xsd:integer"}
+KNOWN_FAILURES = {
+    "core/property/datatype-ill-formed": "the store does not tell xsd:byte from xsd:integer",
+    "sparql/pre-binding/shapesGraph-001": "$shapesGraph and $currentShape are optional, and not supported",
+}
 
 
 def read(path):
@@ -43,7 +46,7 @@ def read_as_ntriples(manifest, name):
 
 
 def test_suite_is_complete():
-    assert len(CASES) >= 98
+    assert len(CASES) >= 98 + 17
 
 
 @pytest.mark.parametrize(
@@ -55,12 +58,20 @@ def test_suite_is_complete():
 )
 def test_report_has_the_expected_results(tmp_path, case):
     """Literals are compared by the canonical form that the store gives them."""
-    manifest = read(CORE / f"{case}.ttl")
+    manifest = read(SHACL_DATA / f"{case}.ttl")
+    if any(quad.object == NamedNode(f"{TEST_VOCABULARY}Failure") for quad in manifest):
+        with pytest.raises(InvalidSetting):
+            ValidatingBroker(tmp_path, read_as_ntriples(manifest, "shapesGraph"))
+        return
     with ValidatingBroker(tmp_path, read_as_ntriples(manifest, "shapesGraph")) as broker:
         broker.execute(GraphStoreWrite(GraphStoreOperation.MERGE, None, read_as_ntriples(manifest, "dataGraph")))
+        broker.settle()
         report = broker.read_graph(REPORT_GRAPH)
         assert not broker.store.validator.recompute()
     expected = [quad.triple for quad in canonicalize_quads(manifest)]
     assert summarize_results(report) == summarize_results(expected)
     assert find_values(report, f"{SHACL}conforms") == find_values(expected, f"{SHACL}conforms")
+    assert set(find_values(report, f"{SHACL}sourceConstraint")) == set(
+        find_values(expected, f"{SHACL}sourceConstraint")
+    )
     assert set(find_values(expected, f"{SHACL}resultMessage")) <= set(find_values(report, f"{SHACL}resultMessage"))

@@ -9,11 +9,14 @@ import sys
 
 import pytest
 from pyoxigraph import RdfFormat, parse
+from support.stores import EX
 from support.validation import PROLOGUE, SENSOR_SHAPE, summarize_results, write_shapes
 
 from triplewire.clients import cli
 
 WARNING_SHAPE = ':Shape sh:targetClass :Sensor ; sh:class :Device ; sh:severity sh:Warning ; sh:message "a\\u001B[2J" .'
+SPARQL_SHAPE = f":Shape sh:targetClass :Sensor ; sh:sparql [ sh:select 'SELECT * {{ $this <{EX}bad> ?failure }}' ] ."
+SPARQL_TARGET = f":Shape sh:target [ sh:select 'SELECT ?this {{ ?this <{EX}bad> 1 }}' ] ; sh:class :Room ."
 
 
 def validate(directory, shapes, data, *options):
@@ -34,6 +37,12 @@ def validate(directory, shapes, data, *options):
         (SENSOR_SHAPE + ":Shape sh:js [] .", "", [], 2),
         (SENSOR_SHAPE + ":Shape sh:js [] .", "", ["--skip-unsupported"], 0),
         (":Shape sh:targetClass :Sensor ; sh:js [] .", ":s a :Sensor .", ["--skip-unsupported"], 2),
+        (SPARQL_SHAPE, ":s a :Sensor .", [], 0),
+        (SPARQL_SHAPE, ":s a :Sensor ; :bad 1 .", [], 1),
+        (SPARQL_SHAPE, ":s a :Sensor . :g { :s :bad 1 }", [], 1),
+        (SPARQL_SHAPE, ":s a :Sensor ; :bad 1, true .", [], 2),
+        (SPARQL_TARGET, ":s :bad 1 .", [], 1),
+        (SPARQL_TARGET, ":s :bad 1 ; a :Room .", [], 0),
         ("", ":s a :Sensor .", [], 2),
         (f"PREFIX sh: <https://www.w3.org/ns/shacl#> {SENSOR_SHAPE}", ":s a :Sensor .", [], 2),
         (":Shape a sh:NodeShape ; sh:class :Room .", ":s a :Sensor .", [], 2),
