@@ -9,7 +9,7 @@ import zlib
 import pytest
 from browser.actions import choose_file, click_button, post_update
 from browser.audit import audit_on_desktop_and_phone, find_violations
-from browser.dashboards import build_storing_update, choose_action, select_values, tile, titles
+from browser.dashboards import build_storing_update, choose_action, save_dialog, select_values, tile, titles
 from playwright.sync_api import expect
 
 from triplewire.clients import cli
@@ -82,6 +82,27 @@ def test_older_dashboard_opens_with_warnings(page, broker, call, place):
     warnings(tile(page, "Heat")).click()
     expect(page.get_by_role("dialog")).to_contain_text('"20,5"')
     click_button(page, "Close")
+
+
+def test_editor_refuses_a_limit_with_a_comma_and_saving_ends_the_warnings(page, broker, axe):
+    post_update(broker, build_storing_update("old", MISTAKEN))
+    page.goto(f"{broker.http}/#dashboards?stored=old")
+    choose_action(page, "Actions for Heat", "Edit")
+    dialog, limit = page.get_by_role("dialog"), page.get_by_label("Warn above")
+    expect(limit).to_have_value("20,5")
+    limit.clear()
+    limit.press_sequentially("21,5")  # an input of the type "number" would take these keys for 215
+    click_button(dialog, "Save")
+    expect(dialog).to_contain_text('"21,5"')
+    expect(limit).to_be_focused()
+    assert find_violations(page, axe) == []
+    limit.fill("21.5")
+    save_dialog(page)
+    expect(tile(page, "Heat").locator(".quantity:not(.high)")).to_have_text("20.25")
+    expect(warnings(page)).to_have_count(1)
+    choose_action(page, "Dashboard actions", "Settings and variables")
+    save_dialog(page)
+    expect(warnings(page)).to_have_count(0)
 
 
 def test_open_page_follows_deployments_and_its_edit_stops_the_next_one(page, broker, deploy, capsysbinary):

@@ -8,14 +8,16 @@ import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { AggregateFields } from "./aggregate_fields.js";
-import { findOptionRequirement } from "./dashboard_check.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
+import { findTileWarnings, renderWarnings } from "./format_warnings.js";
 import { HistoryFields } from "./history_fields.js";
+import { readOptions } from "./option_inputs.js";
 import { RANGE_VARIABLE } from "./period_binding.js";
 import { QueryPreview } from "./query_preview.js";
 import { getShownSelection } from "./selection_bar.js";
 
 const QUERY_SOURCE = "";
+const WARNINGS_HINT = "Saving removes the invalid settings that have no field below.";
 const VIEWS_WITH_VALUES = ["table", "chart", "number", "map"];
 
 /** Create the sentence that names the variables which the dashboard binds in a query. */
@@ -47,12 +49,13 @@ export async function editTile(heading, definition, onSave, hint = "") {
   );
   const createInput = (name, attributes) =>
     el("input", { name, value: definition.options[name], autocomplete: "off", ...attributes });
-  const limit = { type: "number", step: "any", placeholder: "Never" };
+  // These are text inputs, because an input of the type "number" can take the keys 20,5 for 205.
+  const limit = { placeholder: "Never" };
   const valueFields = el(
     "div",
     { class: "field-row value-fields" },
     field("Unit", createInput("unit", { placeholder: "None" })),
-    field("Decimal places", createInput("decimals", { type: "number", min: 0, max: 9, placeholder: "Automatic" })),
+    field("Decimal places", createInput("decimals", { inputmode: "numeric", placeholder: "Automatic" })),
     field("Warn below", createInput("warnBelow", limit)),
     field("Warn above", createInput("warnAbove", limit)),
   );
@@ -77,13 +80,6 @@ export async function editTile(heading, definition, onSave, hint = "") {
     ),
     titlesField,
   );
-  const readOptions = (otherOptions, ...containers) => {
-    const inputs = containers.flatMap(container => [...container.querySelectorAll("input, select")]);
-    const entries = inputs.map(({ name, value }) => [name, value.trim().replace(/^\?/, "")]);
-    return Object.fromEntries(
-      Object.entries({ ...otherOptions, ...Object.fromEntries(entries) }).filter(([, value]) => value),
-    );
-  };
   const editors = [];
   const addEditor = (label, text = "", onEdit = undefined) => {
     editors.push(createEditor({ label, text, onEdit, onRun: () => title.form.requestSubmit() }));
@@ -164,8 +160,6 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const readContent = () => {
     if (!isHistory) {
       const options = readOptions(definition.options, valueFields, columnFields);
-      const requirement = !titlesField.hidden && findOptionRequirement("columnTitles", options.columnTitles ?? "");
-      if (requirement) throw new Error(`The column headings must be ${requirement}.`);
       return { sparql: editor.declareMissingPrefixes(), view: view.value, options, action: readAction() };
     }
     const keyQuery = keyEditor.declareMissingPrefixes().trim() || null;
@@ -176,10 +170,12 @@ export async function editTile(heading, definition, onSave, hint = "") {
       options: readOptions(tile.options, valueFields),
     };
   };
+  const warnings = findTileWarnings(definition);
   await confirmDialog({
     title: heading,
     action: "Save",
     content: [
+      ...(warnings.length ? [renderWarnings(warnings), el("p", { class: "muted" }, WARNINGS_HINT)] : []),
       el("div", { class: "field-row tile-source" }, field("Title", title), source.element),
       el(
         "div",
