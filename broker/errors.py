@@ -10,6 +10,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         SparqlSyntaxError             400  with line and column, if known
         UnsupportedOperation          400  well-formed, but disabled by a setting
         QueryTooComplex               400  too deeply nested, too many operators or too many joins
+          UnsupportedPattern               a regular expression has a back-reference, or is too large
         Unauthorized                  401  missing or invalid token
         Forbidden                     403  valid token without the needed scope or right
         GraphNotFound                 404
@@ -120,6 +121,10 @@ class QueryTooComplex(RequestError):
     """The query exceeds one of the `limits` settings that protect the process from crashing or hanging."""
 
     code = "too_complex"
+
+
+class UnsupportedPattern(QueryTooComplex):
+    """A regular expression in the query is valid, but cannot be matched in linear time and bounded memory."""
 
 
 class Unauthorized(RequestError):

@@ -33,7 +33,7 @@ from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_gra
 from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.patterns import find_group_contexts
 from .workarounds.products import rewrite_product
-from .workarounds.replacements import rewrite_replacement
+from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
 from .workarounds.time_arithmetic import DateTimeSumRewriter
 
 _NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
@@ -73,6 +73,7 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue, *, merges_grap
     Raises:
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
+        UnsupportedPattern: See `rewrite_regex`.
     """
     return _translate(sparql, defaults, merges_graphs, is_update=False)
 
@@ -81,13 +82,17 @@ def _translate(sparql: str, defaults: Prologue, merges_graphs: bool, *, is_updat
     shaped = split_into_shape_and_constants(sparql, defaults)
     if shaped is not None and (casts := set(filter(may_name_cast, shaped[1]))):
         shaped = shaped[0].keep_constants(shaped[1], casts)
-    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults, merges_graphs, is_update)
-    if shaped is None or parts is None:
-        parsed = parse_query(sparql, defaults)
-        if renamed := rename_shadowing_variables(parsed):
-            parsed = parse_query(renamed, defaults)
-        return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
-    return TranslatedQuery(placeholders.fill_in_constants(parts, shaped[1]))
+    while shaped is not None and (cached := _translate_query_shape(shaped[0], defaults, merges_graphs, is_update)):
+        parts, patterns = cached
+        constants = translate_pattern_constants(patterns, shaped[1]) if patterns else shaped[1]
+        if constants is not None:
+            return TranslatedQuery(placeholders.fill_in_constants(parts, constants))
+        # A pattern needs another translation than the others of this shape. With the strings fixed, none is left.
+        shaped = shaped[0].keep_constants(shaped[1], {constant for constant in shaped[1] if constant[0] in "\"'"})
+    parsed = parse_query(sparql, defaults)
+    if renamed := rename_shadowing_variables(parsed):
+        parsed = parse_query(renamed, defaults)
+    return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
 
 
 def translate_pattern_for_oxigraph(pattern: str, *, merges_graphs: bool = False) -> str:
@@ -99,16 +104,18 @@ def translate_pattern_for_oxigraph(pattern: str, *, merges_graphs: bool = False)
 @lru_cache(maxsize=1024)
 def _translate_query_shape(
     query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool, is_update: bool
-) -> placeholders.TextsAndConstantIndexes | None:
+) -> tuple[placeholders.TextsAndConstantIndexes, tuple[ConstantPattern, ...]] | None:
     """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
 
-    Return None if the client's own text is needed, as it is to locate a syntax error.
+    Return it with the patterns among the constants, or None if the client's own text is needed, as it is to locate a
+    syntax error.
     """
     try:
         parsed = parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
         if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
-        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
+        parts = placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
+        return parts, list_pattern_placeholders(walk(parsed.syntax_tree, services=False))
     except SparqlSyntaxError:
         return None
 
@@ -147,7 +154,7 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
             sums.rewrite_if_time_sum(node)
             rewrite_product(node, copier)
             rewrite_cast(node, copier)
-            rewrite_replacement(node, copier)
+            rewrite_regex(node, copier)
             blank_nodes.rewrite_call(node)
             rewrite_count(node, copier)
             rewrite_group_concat(node, copier)

@@ -14,7 +14,7 @@ from uuid import uuid4
 
 import pyoxigraph
 
-from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.errors import SparqlSyntaxError, UnsupportedPattern
 
 from . import placeholders
 from .diagnosis import syntax_error
@@ -62,6 +62,8 @@ def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
             _check_syntax_in_oxigraph(translate_query_for_oxigraph(sparql, defaults).build_text(), defaults.base_iri)
     except SyntaxError as error:
         raise explain_oxigraph_syntax_error(sparql, defaults, str(error), update=update) from error
+    except UnsupportedPattern:
+        pass  # the text has been parsed, and a remote store may support the pattern
 
 
 def _check_update_syntax(sparql: str, defaults: Prologue) -> None:

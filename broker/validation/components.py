@@ -13,10 +13,11 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.namespaces import XSD
+from triplewire.broker.sparql.regex.pattern import Pattern
+from triplewire.broker.sparql.regex.syntax import PatternError
 
 from .literals import compare_terms, has_datatype
 from .paths import PropertyPath, Step
-from .patterns import Pattern
 from .shapes import Condition, Failure, Shape, ValidationContext, Wildcard
 from .shapes_graph import MalformedValue, ShapesGraph
 from .vocabulary import sh
@@ -219,9 +220,10 @@ def _build_length(comparison: _Comparison, parameter: Parameter) -> Condition:
 
 def _build_pattern(parameter: Parameter) -> Condition:
     flags = parameter.find_other("flags")
-    pattern = Pattern(parameter.to_string(), "" if flags is None else flags.to_string())
-    if not pattern.is_valid():
-        raise MalformedValue(f"SPARQL's REGEX does not accept {parameter.text}, or its flags, or finds it too large")
+    try:
+        pattern = Pattern(parameter.to_string(), "" if flags is None else flags.to_string())
+    except PatternError as error:
+        raise MalformedValue(f"the regular expression {parameter.text} cannot be used: {error}") from error
     return _require_of_each_value(
         parameter,
         f"a match of {parameter.text}",

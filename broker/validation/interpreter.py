@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import Literal
@@ -17,7 +16,6 @@ from .shapes import Check, Constraint, Failure, Shape
 
 _Question: TypeAlias = tuple[Term, Shape]  # whether a node conforms to a shape
 
-_CHECKS_PER_BATCH = 2000
 _CHARS_PER_STEP = 1000
 
 
@@ -65,19 +63,9 @@ class Interpreter:
 
     def run_checks(self, checks: Iterable[Check]) -> Iterator[tuple[Check, list[Result]]]:
         """Yield each check with its results. A node that is not a target has none."""
-        remaining = iter(checks)
-        while batch := list(islice(remaining, _CHECKS_PER_BATCH)):
-            results = self._run_batch(batch)
-            while not self.patterns.verify_assumptions():
-                self._answers.clear()
-                results = self._run_batch(batch)
-            yield from zip(batch, results, strict=True)
-
-    def _run_batch(self, batch: list[Check]) -> list[list[Result]]:
-        return [
-            self._find_results(node, constraint) if constraint.shape.is_target(node, self.data) else []
-            for node, constraint in batch
-        ]
+        for check in checks:
+            node, constraint = check
+            yield check, self._find_results(node, constraint) if constraint.shape.is_target(node, self.data) else []
 
     def _find_results(self, target: Term, root: Constraint) -> list[Result]:
         self.data.reader.shape_location = root.shape.location

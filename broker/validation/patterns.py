@@ -1,73 +1,74 @@
-"""`sh:pattern`, which Oxigraph evaluates, so that it means the same as REGEX in a query and takes linear time.
+"""`sh:pattern` within the limits of a validation.
 
-Oxigraph compiles a pattern for each query, which can take milliseconds. So texts are not matched one by one. The
-`PatternMatcher` assumes that a new text matches, and later matches all such texts in one query for each pattern. If an
-assumption was wrong, the interpreter repeats the checks that may have used it.
+A match takes linear time, but that can be a microsecond or a minute, and it cannot be interrupted. So its worst case
+decides where it runs. Most matches are far faster than their worst case, and count only the time that they took.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
+import time
+from collections.abc import Callable
+from functools import partial
 
-from pyoxigraph import Literal, NamedNode, QuerySolutions, Store
-
+from triplewire.broker.errors import RequestTooLarge, StoreError
+from triplewire.broker.sparql.regex.pattern import Pattern
+from triplewire.broker.sparql.regex.process import search_in_process
+from triplewire.broker.sparql.regex.syntax import PatternError
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
 
-_TEXT_FUNCTION = NamedNode("urn:x-triplewire:text")
-_TEXTS_PER_QUERY = 1000
-_CHARS_PER_STEP = 20
-
-
-class Pattern(NamedTuple):
-    """A regular expression with its flags."""
-
-    expression: str
-    flags: str
-
-    def is_valid(self) -> bool:
-        """Return whether Oxigraph can compile the pattern."""
-        return self.match_texts([""]) != [None]
-
-    def match_texts(self, texts: Sequence[str]) -> list[bool | None]:
-        """Return for each text whether it has a match, or None if the pattern is invalid."""
-        numbers = " ".join(map(str, range(len(texts))))
-        test = f"REGEX({_TEXT_FUNCTION}(?number), {Literal(self.expression)}, {Literal(self.flags)})"
-        solutions = Store().query(
-            f"SELECT ?number ({test} AS ?matches) {{ VALUES ?number {{ {numbers} }} }}",
-            custom_functions={_TEXT_FUNCTION: lambda number: Literal(texts[int(number.value)])},
-        )
-        assert isinstance(solutions, QuerySolutions)
-        verdicts = {int(row[0].value): None if row[1] is None else row[1].value == "true" for row in solutions}
-        return [verdicts[number] for number in range(len(texts))]
+_STEP_S = 5e-6
+# The longest worst case that is not measured, that may run on the event loop, that is counted only afterwards, and
+# that may run in this process.
+_MAX_UNMEASURED_S, _MAX_EVENT_LOOP_S, _MAX_UNANNOUNCED_S, _MAX_UNINTERRUPTIBLE_S = 50e-6, 0.001, 0.05, 0.5
 
 
 class PatternMatcher:
-    """The matches of one validation. `count_steps` is told of work before it is done, and may raise to prevent it."""
+    """The matches of one validation. `count_steps` is told of the work, and may raise to move or to end it."""
 
     def __init__(self, count_steps: Callable[[int], None]) -> None:
         self._count_steps = count_steps
         self._verdicts: dict[tuple[Pattern, str], bool] = {}
-        self._assumed: dict[Pattern, list[str]] = {}
+        self._has_left_event_loop = False
+        self._counted_until_s = 0.0
 
     def matches(self, pattern: Pattern, text: str) -> bool:
-        """Return whether a text has a match, which is true of every text until `verify_assumptions` has seen it."""
+        """Return whether a text has a match.
+
+        Raises:
+            RequestTooLarge: The pattern cannot be matched against this text.
+            StoreError: The process for a long match failed.
+        """
         verdict = self._verdicts.get((pattern, text))
         if verdict is None:
-            verdict = self._verdicts[pattern, text] = True
-            self._assumed.setdefault(pattern, []).append(text)
+            try:
+                verdict = self._verdicts[pattern, text] = self._search(pattern, text)
+            except PatternError as error:
+                raise RequestTooLarge(f"sh:pattern {pattern.expression!r:.200} cannot be checked: {error}") from error
         return verdict
 
-    def verify_assumptions(self) -> bool:
-        """Match the texts that are new since the last call, and return whether all of them have a match."""
-        were_right = True
-        while self._assumed:
-            pattern, texts = self._assumed.popitem()
-            for start in range(0, len(texts), _TEXTS_PER_QUERY):
-                batch = texts[start : start + _TEXTS_PER_QUERY]
-                # This always reaches a checkpoint, so no pattern runs on the event loop.
-                self._count_steps(STEPS_PER_CHECKPOINT + sum(map(len, batch)) // _CHARS_PER_STEP)
-                for text, has_match in zip(batch, pattern.match_texts(batch), strict=True):
-                    if not has_match:
-                        were_right = self._verdicts[pattern, text] = False
-        return were_right
+    def _search(self, pattern: Pattern, text: str) -> bool:
+        worst_case_s = pattern.estimate_worst_case_s(len(text))
+        if worst_case_s <= _MAX_UNMEASURED_S and text.isascii():
+            self._count_steps(1)
+            return pattern.search(text)
+        if worst_case_s > _MAX_EVENT_LOOP_S and not self._has_left_event_loop:
+            self._count_steps(STEPS_PER_CHECKPOINT)
+            self._has_left_event_loop = True
+        if worst_case_s > _MAX_UNANNOUNCED_S:
+            self._count_steps(int(min(worst_case_s, _MAX_UNINTERRUPTIBLE_S) / _STEP_S))
+        if worst_case_s > _MAX_UNINTERRUPTIBLE_S:
+            try:
+                return search_in_process(pattern, text, partial(self._count_steps, STEPS_PER_CHECKPOINT))
+            except OSError as error:
+                raise StoreError(f"sh:pattern could not be checked: {error}") from error
+        self._counted_until_s = time.thread_time()
+        pattern.prepare(text, self._count_elapsed_time)
+        has_match = pattern.search(text)
+        self._count_elapsed_time()
+        return has_match
+
+    def _count_elapsed_time(self) -> None:
+        now_s = time.thread_time()
+        elapsed_s = now_s - self._counted_until_s
+        self._counted_until_s = now_s
+        self._count_steps(int(elapsed_s / _STEP_S))

@@ -11,7 +11,7 @@
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `paths`           | Finds no path of length zero at a constant that is not in the data.                          |
 | `products`        | Leaves many products and quotients of decimals without a value.                              |
-| `replacements`    | Reads the replacement string of REPLACE in another syntax.                                   |
+| `regex`           | Reads patterns and replacement strings in another syntax. Finds short patterns too large.    |
 | `sorting`         | Aborts when it sorts values that cannot be compared.                                         |
 | `time_arithmetic` | Swaps the operands of `+`, and then cannot add a time to a duration.                         |
 

@@ -9,12 +9,21 @@ from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, St
 
 from .functions import COUNT_DISTINCT_AGGREGATE, SORTED_JOIN_FUNCTION, DistinctCounter, join_sorted_parts
 from .products import PRODUCT_FUNCTION, compute_product
+from .regex import (
+    REGEX_FUNCTION,
+    REPLACE_FUNCTION,
+    REPLACEMENT_FUNCTION,
+    compute_regex,
+    compute_replace,
+    convert_replacement,
+)
 from .registers import STORE_FUNCTION, create_register_functions
-from .replacements import REPLACEMENT_FUNCTION, convert_replacement
 from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     PRODUCT_FUNCTION: compute_product,
+    REGEX_FUNCTION: compute_regex,
+    REPLACE_FUNCTION: compute_replace,
     REPLACEMENT_FUNCTION: convert_replacement,
     SORTED_JOIN_FUNCTION: join_sorted_parts,
     TIME_SUM_FUNCTION: compute_time_sum,

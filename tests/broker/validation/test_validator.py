@@ -235,13 +235,11 @@ def test_large_changes_are_validated_in_the_background(tmp_path, engine, fork_co
         assert len(broker.read_graph(REPORT_GRAPH)) == 2
 
 
-def test_patterns_and_many_checks_leave_the_event_loop(tmp_path):
-    shapes = SENSOR_SHAPE + ':Names sh:targetObjectsOf :name ; sh:pattern "^a" .'
-    with ValidatingBroker(tmp_path, shapes, scheduler=READER_PROCESSES) as broker:
+def test_many_checks_leave_the_event_loop(tmp_path):
+    with ValidatingBroker(tmp_path, SENSOR_SHAPE, scheduler=READER_PROCESSES) as broker:
         broker.update(insert_sensors(300).replace(":Sensor", ":Probe"))
         assert broker.core.try_update_inline(Update("INSERT DATA { :s a :Sensor }")) is not None
-        for triple in ":s :name 'b'", ":Probe rdfs:subClassOf :Sensor":
-            assert broker.core.try_update_inline(Update(f"INSERT DATA {{ {triple} }}")) is None
+        assert broker.core.try_update_inline(Update("INSERT DATA { :Probe rdfs:subClassOf :Sensor }")) is None
         assert broker.list_results() == ["s MinCount"]
 
 

@@ -44,9 +44,11 @@ FAULTS = [
     ("products", "SELECT (1 / 3 * 0.3 AS ?n) {}", ["0.1"]),
     ("products", "SELECT (0 / 2.5 AS ?n) {}", ["0"]),
     ("products", "SELECT (250 / (7 / 3) AS ?n) {}", ["107.142857142857142872"]),
-    ("replacements", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
+    ("regex", "SELECT (REGEX('e', '[a-z-[aeiou]]') AS ?matches) {}", ["false"]),
+    ("regex", r"SELECT (REGEX('ab', '^\\w{1,20}$') AS ?matches) {}", ["true"]),
+    ("regex", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
 ]
-TESTED_SEPARATELY = {"sorting", "time_arithmetic"}
+TESTED_SEPARATELY = {"long_lists", "sorting", "time_arithmetic"}
 HELPER_MODULES = {"copies", "evaluation", "patterns", "registers"}
 
 

@@ -114,9 +114,15 @@ def test_event_is_filtered_out_if_evaluating_the_ask_query_on_it_would_cost_too_
     assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).accepts_event(ParsedEvent(item("e", body)))
 
 
-def test_ask_filter_with_an_oversized_regular_expression_rejects_the_event():
-    ask_filter = parse_ask_filter("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
-    assert not ask_filter.accepts_event(ParsedEvent(item("e", READING)))
+def test_ask_filter_with_an_oversized_regular_expression_is_refused():
+    with pytest.raises(RequestError):
+        parse_ask_filter("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
+
+
+@pytest.mark.parametrize(("pattern", "passes"), [(r"^\\w{1,20}$", True), ("^[a-z-[aeiou]]+$", False)])
+def test_ask_filter_reads_patterns_as_a_query_does(pattern, passes):
+    ask_filter = parse_ask_filter(f"ASK {{ ?s ?p ?o FILTER REGEX(?o, '{pattern}') }}", LIMITS)
+    assert ask_filter.accepts_event(ParsedEvent(item("e", b'<urn:s> <urn:p> "abe" .'))) == passes
 
 
 TERMS = st.sampled_from(["?x", "<urn:a>", "ex:b", '"text"', "7", "true", "[ ex:p ?z ]"])

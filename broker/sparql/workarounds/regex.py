@@ -1,0 +1,215 @@
+r"""The workaround for REGEX and REPLACE, whose patterns and replacement strings Oxigraph reads in Rust's syntax.
+
+A constant pattern is translated (see `sparql.regex`), and stays with Oxigraph unless Oxigraph finds it too large. Such
+a pattern, and one that is not a constant, goes to a Python function that compiles it once.
+
+In Rust's replacement strings, `$1_` names a group `1_`, and a backslash escapes nothing. In XPath (Functions and
+Operators, 7.6.3), `$1_` is the first group and an underscore, `\$` is a dollar sign, and `\\` is a backslash. A Python
+function converts the string for Oxigraph, if it has one of those characters.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from pyoxigraph import Literal, NamedNode, RdfFormat, parse
+
+from triplewire.broker.errors import UnsupportedPattern
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.sparql.regex import oxigraph
+from triplewire.broker.sparql.regex.pattern import Pattern, Replacement, format_replacement, get_pattern
+from triplewire.broker.sparql.regex.syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tokens
+from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode
+
+from .copies import OperandCopier
+
+REGEX_FUNCTION = NamedNode("urn:x-triplewire:regex")
+REPLACE_FUNCTION = NamedNode("urn:x-triplewire:replace")
+REPLACEMENT_FUNCTION = NamedNode("urn:x-triplewire:replacement")
+
+_XSD_STRING = NamedNode(f"{XSD}string")
+_NO_FLAGS = Constant(TermKind.STRING, '""')
+_SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
+# Without counted repeats, Oxigraph is certain to accept so many tokens, and so many classes among them.
+_MAX_UNCHECKED_TOKENS, _MAX_UNCHECKED_CLASSES = 300, 8
+
+
+class ConstantPattern(NamedTuple):
+    """The pattern and the flags of a call, if both are strings in the query's text."""
+
+    expression: Constant
+    flags: Constant
+
+
+def _find_constant_pattern(node: TreeNode) -> ConstantPattern | None:
+    match node:
+        case FunctionCall("REGEX", [_, pattern, *flags]) | FunctionCall("REPLACE", [_, pattern, _, *flags]):
+            strings = [argument.constant for argument in (pattern, *flags) if isinstance(argument, Term)]
+            if len(strings) == 1 + len(flags) and all(map(_is_string, strings)):
+                return ConstantPattern(strings[0], strings[1] if flags else _NO_FLAGS)
+    return None
+
+
+def _is_string(constant: Constant) -> bool:
+    return constant.kind is TermKind.STRING and not constant.language_or_datatype_suffix
+
+
+def list_pattern_placeholders(nodes: Iterable[TreeNode]) -> tuple[ConstantPattern, ...]:
+    """List the patterns that are placeholders in a shape. `rewrite_regex` leaves those to Oxigraph."""
+    patterns = filter(None, map(_find_constant_pattern, nodes))
+    return tuple(pattern for pattern in patterns if pattern.expression.placeholder_index is not None)
+
+
+def translate_pattern_constants(patterns: Iterable[ConstantPattern], constants: Sequence[str]) -> list[str] | None:
+    """Return the constants of a shape with its patterns translated, or None if Oxigraph cannot match one of them.
+
+    Raises:
+        UnsupportedPattern: As `rewrite_regex` does.
+    """
+    translated = list(constants)
+    for expression, flags in patterns:
+        assert expression.placeholder_index is not None
+        flags_text = flags.text if flags.placeholder_index is None else constants[flags.placeholder_index]
+        if (text := _translate_constant(constants[expression.placeholder_index], flags_text)) is None:
+            return None
+        translated[expression.placeholder_index] = text
+    return translated
+
+
+def rewrite_regex(expression: Expression, copier: OperandCopier) -> None:
+    """If an expression calls REGEX or REPLACE, give its pattern and its replacement string their meaning in XPath.
+
+    Raises:
+        UnsupportedPattern: The pattern is a constant that XPath allows, but that the broker cannot match.
+    """
+    if not isinstance(expression, FunctionCall) or expression.name not in {"REGEX", "REPLACE"}:
+        return
+    arguments = expression.arguments
+    is_replace = expression.name == "REPLACE"
+    flags_index = 3 if is_replace else 2
+    # Oxigraph parses the arguments of a call without flags twice, which is exponential for nested calls.
+    flags = f"{{{flags_index}}}" if len(arguments) > flags_index else '""'
+    constant = _find_constant_pattern(expression)
+    if constant is None:
+        pattern = None
+    elif constant.expression.placeholder_index is not None:
+        pattern = "{1}"
+    else:
+        text = _translate_constant(constant.expression.text, constant.flags.text)
+        # A template reads `{2}` as a field, even in double braces.
+        pattern = text and text.replace("{", r"\u007B").replace("}", r"\u007D")
+    if pattern is None and is_replace:
+        template = f"{REPLACE_FUNCTION} ( {{0}} , {{1}} , {{2}} , {flags} )"
+    elif pattern is None:
+        template = f"{REGEX_FUNCTION} ( {{0}} , {{1}} , {flags} )"
+    elif is_replace:
+        converted = f"{REPLACEMENT_FUNCTION} ( {{2}} , {{1}} , {flags} )"
+        replacement = f'IF( CONTAINS( {{2}} , "$" ) || CONTAINS( {{2}} , "\\\\" ) , {converted} , {{2}} )'
+        template = f"REPLACE( {{0}} , {pattern} , {replacement} , {flags} )"
+    else:
+        template = f"REGEX( {{0}} , {pattern} , {flags} )"
+    copier.rewrite(expression, template, arguments)
+
+
+@lru_cache(maxsize=256)
+def _translate_constant(expression_text: str, flags_text: str) -> str | None:
+    """Return the SPARQL string that Oxigraph needs in place of a pattern, or None if Oxigraph cannot match it.
+
+    An invalid pattern is an error of the expression, not of the query. So None is returned for that too.
+    """
+    try:
+        expression, flags = _parse_string(expression_text), _parse_string(flags_text)
+    except SyntaxError:
+        return expression_text  # Oxigraph refuses the query
+    try:
+        tokens = read_tokens(expression, flags)
+        if "q" in flags and "x" in flags:  # Oxigraph would drop the spaces
+            return None
+        translation = expression if "q" in flags else "".join(token.text for token in tokens)
+        if _is_certainly_small(tokens) or oxigraph.search(translation, flags, "") is not None:
+            return str(Literal(translation))
+        if get_pattern(expression, flags) is None:
+            Pattern(expression, flags)  # raises the reason
+    except UnsupportedPatternError as error:
+        raise UnsupportedPattern(f"the regular expression {expression_text:.200} is not supported: {error}") from None
+    except PatternError:
+        pass
+    return None
+
+
+def _parse_string(text: str) -> str:
+    (quad,) = parse(f"<x:s> <x:p> {text} .", format=RdfFormat.TURTLE)
+    assert isinstance(quad.object, Literal)
+    return quad.object.value
+
+
+def _is_certainly_small(tokens: Sequence[Token]) -> bool:
+    return (
+        len(tokens) <= _MAX_UNCHECKED_TOKENS
+        and sum(token.kind is Kind.CHARACTER and not token.literal for token in tokens) <= _MAX_UNCHECKED_CLASSES
+        and not any(token.kind is Kind.REPEAT and token.text[0] == "{" for token in tokens)
+    )
+
+
+# --- the functions that translated queries call -----------------------------------------------------------------------
+
+
+def _get_pattern_for(text: object, expression: object, flags: object) -> Pattern | None:
+    """Return the pattern for the arguments of a call, or None if they are an error (SPARQL 1.1 Query, 17.4.3.14)."""
+    if (
+        isinstance(text, Literal)
+        and isinstance(expression, Literal)
+        and isinstance(flags, Literal)
+        and expression.datatype == flags.datatype == _XSD_STRING
+        and (text.language or text.datatype == _XSD_STRING)
+    ):
+        return get_pattern(expression.value, flags.value)
+    return None
+
+
+def compute_regex(text: Literal, expression: Literal, flags: Literal) -> Literal | None:
+    """Compute REGEX. None is an error."""
+    pattern = _get_pattern_for(text, expression, flags)
+    return None if pattern is None else Literal(pattern.search(text.value))
+
+
+def compute_replace(text: Literal, expression: Literal, replacement: Literal, flags: Literal) -> Literal | None:
+    """Compute REPLACE. None is an error."""
+    pattern = _get_pattern_for(text, expression, flags)
+    if pattern is None or not isinstance(replacement, Literal) or replacement.datatype != _XSD_STRING:
+        return None
+    result = pattern.replace(text.value, _parse_replacement(replacement.value, pattern.group_count, pattern.flags))
+    return Literal(result, language=text.language, direction=text.direction)
+
+
+def convert_replacement(replacement: Literal, expression: Literal, flags: Literal) -> Literal | None:
+    """Convert a replacement string from XPath's syntax to Rust's. None is an error."""
+    if replacement.datatype != _XSD_STRING:
+        return None
+    group_count = _count_groups(expression.value, flags.value)
+    return Literal(format_replacement(_parse_replacement(replacement.value, group_count, flags.value)))
+
+
+@lru_cache(maxsize=64)
+def _count_groups(expression: str, flags: str) -> int:
+    return sum(token.kind is Kind.CAPTURE for token in read_tokens(expression, flags))
+
+
+def _parse_replacement(text: str, group_count: int, flags: str) -> Replacement:
+    """Read a replacement string in XPath's syntax. A stray `$` or backslash stands for itself."""
+    if "q" in flags:
+        return [text]
+    first, *rest = _SPECIAL_SEQUENCE_PATTERN.split(text)
+    parts: list[str | int] = [first]
+    for escaped, digits, following in zip(rest[::3], rest[1::3], rest[2::3], strict=True):
+        if not digits:
+            parts.append((escaped or "$") + following)
+            continue
+        length = len(str(group_count))
+        if length > 1 and int(digits[:length]) > group_count:
+            length -= 1
+        parts += (int(digits[:length]), digits[length:] + following)
+    return parts
