@@ -35,6 +35,7 @@ _Outcomes: TypeAlias = Iterable[tuple[Check, list[Result]]]
 _DEFAULT_GRAPH = DefaultGraph()
 _RESULT = sh("result")
 _CHECKS_PER_BATCH = 2000
+_SAMPLED_QUADS = 8
 
 
 class ValidationSetup(NamedTuple):
@@ -51,14 +52,18 @@ class ValidationSetup(NamedTuple):
         graphs = [_DEFAULT_GRAPH, *(graph for graph in self.dataset.store.named_graphs() if type(graph) is NamedNode)]
         return [graph for graph in graphs if graph in self.selection]  # type: ignore[misc]  # no blank node is left
 
-    def can_change_own_targets(self, quad: Quad) -> bool:
-        """Return whether a changed quad, of any property, can decide which named graph owns a target."""
+    def can_change_own_targets(self, quad: Quad, delta: QuadDelta) -> bool:
+        """Return whether a quad of an unwritten delta, of any property, can decide which named graph owns a target."""
         subject: Any = quad.subject
-        if subject in self.dependencies.target_nodes:
-            return True
-        if type(quad.graph_name) is DefaultGraph:
+        is_target_node = subject in self.dependencies.target_nodes
+        if type(quad.graph_name) is DefaultGraph and not is_target_node:
             return False
+        if is_target_node or delta.is_large:
+            return True
         match = self.dataset.match_quads
+        samples = list(islice(match(subject, None, None, quad.graph_name), _SAMPLED_QUADS))
+        if any(sample not in delta.deleted for sample in samples):
+            return False  # the graph describes the subject before and after
         return any(match(subject, None, None, _DEFAULT_GRAPH)) or any(match(None, None, subject, _DEFAULT_GRAPH))
 
 

@@ -198,7 +198,7 @@ class ShapeValidator:
             if is_reported or (has_named_reports and type(graph) is DefaultGraph):
                 if self._index.can_notice(quad.predicate):
                     return True
-                if has_named_reports and self._setup.can_change_own_targets(quad):
+                if has_named_reports and self._setup.can_change_own_targets(quad, delta):
                     return True
             if not is_reported and graph in self._selection:
                 return True
