@@ -83,12 +83,12 @@ class Omissions:
         malformed = sorted(self._descriptions[Cause.MALFORMED])
         unsupported = sorted(self._descriptions[Cause.UNSUPPORTED])
         if malformed or unsupported:
-            lines = [*malformed, *shorten_listing([f"{description} (not supported)" for description in unsupported])]
+            parts = [*malformed, *shorten_listing([f"{description} (not supported)" for description in unsupported])]
             summary = (
                 "these parts of the shapes are malformed or not supported; correct them, "
                 "or set validation.skip_unsupported to validate without them:"
             )
-            raise InvalidSetting(SHAPES_SETTING, "\n  ".join([summary, *lines]))
+            raise InvalidSetting(SHAPES_SETTING, f"{summary} {'; '.join(parts)}")
 
     def warn(self) -> None:
         """Log the parts, if there are any."""
