@@ -129,12 +129,14 @@ def test_numbers_are_in_line_with_and_without_a_limit(page, viewport):
     assert max(offsets) - min(offsets) <= 1
 
 
-def test_few_bars_fill_their_tile(page):
-    sparql = "SELECT * { VALUES (?area ?bikes) { ('a' 1) ('b' 2) ('c' 3) ('d' 4) } }"
-    show(page, {"title": "Bars", "view": "chart", "sparql": sparql})
-    expect(page.locator(".bar")).to_have_count(4)
+@pytest.mark.parametrize("count", [4, 10])
+def test_few_bars_fill_their_tile_without_scrolling(page, count):
+    rows = " ".join(f"('area {index}' {index + 1})" for index in range(count))
+    show(page, {"title": "Bars", "view": "chart", "sparql": f"SELECT * {{ VALUES (?area ?bikes) {{ {rows} }} }}"})
+    expect(page.locator(".bar")).to_have_count(count)
     first, last = page.locator(".bar").first.bounding_box(), page.locator(".bar").last.bounding_box()
     assert last["y"] + last["height"] - first["y"] > 0.7 * tile(page, "Bars").bounding_box()["height"]
+    assert page.locator(".chart-panels").evaluate("node => node.scrollHeight <= node.clientHeight")
 
 
 @pytest.mark.parametrize(("low", "high", "has_fractions"), [(14, 17, False), (0, 18, False), (14.25, 17, True)])

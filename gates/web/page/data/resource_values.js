@@ -27,7 +27,7 @@ const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.propert
 /** Say that a value equals a reading. Today's date is left out. */
 function describeRepeat({ time }) {
   const [today] = formatDateTime(Date.now()).split(" ");
-  return `Same as the reading at ${termText(time).replace(`${today} `, "")}`;
+  return `Matches reading at ${termText(time).replace(`${today} `, "")}`;
 }
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
