@@ -8,9 +8,9 @@ from itertools import combinations
 
 import pytest
 from browser.actions import PANEL, click_button, post_update, run_query, select_view, subscribe
-from browser.audit import audit_on_desktop_and_phone
+from browser.audit import audit_on_desktop_and_phone, save_screenshots
 from browser.building import ALL_PREFIXES, set_reading
-from browser.dashboards import choose_action, save_csv, save_dialog
+from browser.dashboards import build_storing_update, choose_action, save_csv, save_dialog
 from browser.maps import (
     GEO,
     LABEL,
@@ -28,6 +28,8 @@ from browser.maps import (
 )
 from playwright.sync_api import expect
 from support.pages import open_page
+
+pytestmark = pytest.mark.slow
 
 CITIES_QUERY = f"""SELECT * {{ VALUES (?thing ?where ?value) {{
     (<urn:rome> {wkt("POINT(12.5 41.9)")} 21)
@@ -57,6 +59,7 @@ def count_places_below_limit(page):
     return sum(int(match[1]) if (match := COUNT_IN_MARKER.fullmatch(text)) else 1 for text in texts)
 
 
+@pytest.mark.quick
 def test_places_below_the_limit_stay_visible_and_a_change_keeps_view_and_popup(browser, broker):
     load_stations(broker, 266, 17)
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY, warnBelow="1")) as page:
@@ -75,7 +78,6 @@ def test_places_below_the_limit_stay_visible_and_a_change_keeps_view_and_popup(b
         expect(popup(page)).to_be_focused()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("width", [1280, 390])
 def test_no_place_below_the_limit_is_hidden_at_any_zoom(browser, broker, width):
     """The window is compared with the stations' positions, which the test projects itself."""
@@ -119,7 +121,6 @@ def test_no_place_below_the_limit_is_hidden_at_any_zoom(browser, broker, width):
                 assert count_places_below_limit(page) == 17, step
 
 
-@pytest.mark.slow
 def test_wkt_points_are_placed_in_both_axis_orders_on_the_continents(page):
     show_map(page, CITIES_QUERY)
     expect(page.locator(f"{PANEL} .drawing-note")).to_contain_text(re.compile("1 row.*nowhere"))
@@ -140,7 +141,6 @@ def test_wkt_points_are_placed_in_both_axis_orders_on_the_continents(page):
         assert page.locator(f"{PANEL} .land path").evaluate(is_on_land, point) == (box["title"] != "Atlantic")
 
 
-@pytest.mark.slow
 def test_map_zooms_at_the_pointer_pans_and_resets(page):
     show_map(page, CITIES_QUERY)
     rome = marker(page, "rome")
@@ -164,7 +164,6 @@ def test_map_zooms_at_the_pointer_pans_and_resets(page):
     expect(markers(page)).to_have_count(2)
 
 
-@pytest.mark.slow
 def test_building_fills_the_map_and_rows_at_one_position_are_listed(page, building):
     subscribe(page, SENSORS_QUERY)
     select_view(page, "Map")
@@ -189,7 +188,6 @@ def test_building_fills_the_map_and_rows_at_one_position_are_listed(page, buildi
         click_button(page, "Zoom out")
 
 
-@pytest.mark.slow
 def test_map_works_by_keyboard_and_passes_the_audit(browser, broker, axe):
     load_stations(broker, 266, 17)
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY, warnBelow="1")) as page:
@@ -222,7 +220,6 @@ def test_map_works_by_keyboard_and_passes_the_audit(browser, broker, axe):
         expect(container).to_be_focused()
 
 
-@pytest.mark.slow
 def test_popup_follows_a_moving_place_and_reports_its_removal(browser, broker):
     load_stations(broker, 3, 0)
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY)) as page:
@@ -247,8 +244,7 @@ def test_popup_follows_a_moving_place_and_reports_its_removal(browser, broker):
         expect(marker(page, "south")).to_have_count(0)
 
 
-@pytest.mark.slow
-def test_floor_plan_is_labeled_and_colored_by_the_limits_from_the_editor(browser, empty_broker, axe):
+def test_floor_plan_is_labeled_and_colored_by_the_limits_from_the_editor(browser, empty_broker):
     load_rooms(empty_broker)
     with open_page(browser, empty_broker.http, store_map(empty_broker, ROOMS_QUERY)) as page:
         expect(page.locator(".earth .area")).to_have_count(len(ROOMS))  # these coordinates could be degrees
@@ -264,7 +260,6 @@ def test_floor_plan_is_labeled_and_colored_by_the_limits_from_the_editor(browser
         (room,) = read_boxes(page.locator(".area.high"))
         assert room["width"] / room["height"] == pytest.approx(9 / 7, rel=0.03)
         assert marker(page, "Library").bounding_box()["y"] < marker(page, "Reception").bounding_box()["y"]
-        audit_on_desktop_and_phone(page, axe, "map-plan")
         page.locator(".area.high").click(position={"x": 10, "y": 10})
         expect(popup(page).get_by_role("link")).to_have_text("Meeting room")
         post_update(empty_broker, build_replacing_update("room:5", "co2", 500))
@@ -272,7 +267,22 @@ def test_floor_plan_is_labeled_and_colored_by_the_limits_from_the_editor(browser
         assert len(save_csv(page, "Places")) == 1 + len(ROOMS)
 
 
-@pytest.mark.slow
+def test_map_and_plan_on_one_dashboard_pass_the_audit(browser, broker, axe):
+    load_stations(broker, 266, 17)
+    load_rooms(broker, "<urn:floor> ")
+    tiles = [
+        {"title": "Bike stations", "sparql": STATIONS_QUERY, "options": {"warnBelow": 1}},
+        {"title": "First floor", "sparql": ROOMS_QUERY, "options": {"warnAbove": 1000, "unit": "ppm"}},
+    ]
+    dashboard = {"title": "Maps", "tiles": [{**tile, "view": "map", "height": 6} for tile in tiles]}
+    post_update(broker, build_storing_update("maps", dashboard))
+    with open_page(browser, broker.http, "dashboards?stored=maps") as page:
+        expect(page.locator(".plan .label", has_text="Kitchen")).to_be_visible()
+        expect(marker(page, "Station").first).to_be_visible()
+        save_screenshots(page, "maps", clip=page.locator(".tile-grid").bounding_box())
+        audit_on_desktop_and_phone(page, axe, "map-dashboard")
+
+
 @pytest.mark.parametrize(
     ("variables", "rows", "kind"),
     [
@@ -289,7 +299,6 @@ def test_plan_is_recognized_by_columns_reference_system_or_range(page, variables
     expect(page.locator(f"{PANEL} .{kind} .mark")).to_have_count(2)
 
 
-@pytest.mark.slow
 def test_shapes_are_drawn_and_unreadable_ones_are_counted_by_reason(page):
     line = f"""'{{"type": "LineString", "coordinates": [[0, 9], [9, 9]]}}'^^<{GEO}geoJSONLiteral>"""
     texts = [
@@ -307,7 +316,6 @@ def test_shapes_are_drawn_and_unreadable_ones_are_counted_by_reason(page):
     assert "CIRCULARSTRING" in note
 
 
-@pytest.mark.slow
 def test_markup_stays_text_in_labels_popups_and_the_legend(browser, empty_broker):
     markup = "<img src=x>"
     post_update(empty_broker, f'INSERT DATA {{ <urn:a> {LABEL} "{markup}" }}')

@@ -39,10 +39,12 @@ export class LabelPlacer {
   }
 
   /** Reserve room for a line of text on a free side of a box. Return the center of that room, or undefined. */
-  reserveBeside(text, box) {
+  reserveBeside(text, box, prefersRight) {
     const size = [measureText(text) + 6, LINE_HEIGHT];
     const obstacles = this.boxes.filter(([x, y]) => x !== box[0] || y !== box[1]);
-    const center = listSides(box, size).find(([x, y]) => this.isFree(x, y, ...size, obstacles));
+    const [below, above, right, left] = listSides(box, size);
+    const sides = prefersRight ? [right, left, below, above] : [below, above, right, left];
+    const center = sides.find(([x, y]) => this.isFree(x, y, ...size, obstacles));
     if (center) this.boxes.push([...center, ...size]);
     return center;
   }

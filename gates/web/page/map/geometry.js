@@ -43,8 +43,13 @@ function findInnerPoint(rings) {
   }
   const { x, y } = best;
   if (x === undefined) return rings[0][0];
-  const [bottom, top] = findStretches(rings, 0, x).find(([start, end]) => start <= y && y <= end) ?? [y, y];
+  const [bottom, top] = findVerticalStretch(rings, [x, y]);
   return [x, (bottom + top) / 2];
+}
+
+/** Return the [lowest y, highest y] that a position can reach without leaving a polygon. */
+export function findVerticalStretch(rings, [x, y]) {
+  return findStretches(rings, 0, x).find(([start, end]) => start <= y && y <= end) ?? [y, y];
 }
 
 /** Return each [start, end] that lies within a polygon, along the line on which the coordinate `axis` is `value`. */

@@ -36,10 +36,11 @@ export class MapView extends DrawingView {
     const { places, isPlan, problems } = this.reader.read(rows, positionColumns, this.options.coordinates);
     const otherVariables = variables.filter(name => !positionColumns.some(column => column.variables.includes(name)));
     const marks = new Marks(places, otherVariables, rows, this.options, this.textOf);
+    const isUnambiguous = positionColumns.every(({ system }) => system === "degrees");
     this.showControls(
       ["value", "Value", variableChoices(marks.columns.numbers)],
       ["unit", "Unit", marks.unitChoices],
-      ["coordinates", "Coordinates", COORDINATE_CHOICES],
+      ["coordinates", "Coordinates", isUnambiguous && !this.options.coordinates ? [] : COORDINATE_CHOICES],
     );
     this.showNotes(describeProblems(problems, marks), marks.hasOtherUnits && "Values in other units have no color.");
     patchChildren(this.legend, marks.renderLegend(this.hasShownCounts));

@@ -6,12 +6,14 @@ import { shortenText } from "../../charts/text.js";
 import { el } from "../../ui/dom.js";
 import { Icon, Marker } from "../../vendor/leaflet.js";
 import { clusterPlaces } from "../clusters.js";
+import { findVerticalStretch } from "../geometry.js";
 import { paint, summarize } from "../marks.js";
 
 // Sizes in pixels, as in map.css.
 const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 8, 3];
 const MAX_DENSE_PLACES = 500; // with more places in view, markers keep twice the distance, which bounds their number
 const MAX_LABELED_MARKERS = 150;
+const MIN_HEIGHT_FOR_LABEL = 56; // of a polygon, for a label below its marker
 const MIN_LABELED_SHARE = 0.75;
 const KEY_STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
 
@@ -56,8 +58,18 @@ export class MarkerLayer {
       const width = measureMarker(cluster.signs.length + cluster.text.length);
       cluster.box = [...toPixel(cluster.seed), width, MARKER_HEIGHT];
     }
-    if (clusters.length <= MAX_LABELED_MARKERS) placeLabels(clusters, { tools: this.tools, contains });
+    if (clusters.length <= MAX_LABELED_MARKERS) {
+      for (const cluster of namedClusters) cluster.isFlat = this.isInFlatPolygon(cluster.seed);
+      placeLabels(clusters, { tools: this.tools, contains });
+    }
     this.replaceMarkers(clusters, marks);
+  }
+
+  isInFlatPolygon({ shape, position }) {
+    if (shape.polygons.length === 0) return false;
+    const stretch = findVerticalStretch(shape.polygons.flat(), position);
+    const [bottom, top] = stretch.map(y => this.map.project([y, position[0]]).y);
+    return bottom - top < MIN_HEIGHT_FOR_LABEL;
   }
 
   /** Draw clusters. A marker that stays at its position keeps its element, and with it the focus. */
@@ -126,9 +138,9 @@ function placeLabels(clusters, viewport) {
   const placeAll = prefixLength => {
     const placer = new LabelPlacer(viewport);
     for (const { box } of clusters) placer.reserveBox(box);
-    return namedClusters.map(({ name, box }) => {
+    return namedClusters.map(({ name, box, isFlat }) => {
       const text = shortenText(name.slice(prefixLength), MAX_LABEL_LENGTH);
-      const center = placer.reserveBeside(text, box);
+      const center = placer.reserveBeside(text, box, isFlat);
       return center && { text, offset: [center[0] - box[0], center[1] - box[1]] };
     });
   };
@@ -143,9 +155,10 @@ function placeLabels(clusters, viewport) {
   });
 }
 
-function drawMarker({ button, label: labelElement }, { summary, signs, text, label }, description) {
+function drawMarker({ button, label: labelElement }, { places, summary, signs, text, label }, description) {
   paint(button, summary);
   button.classList.toggle("several", !summary.subject);
+  button.classList.toggle("stacked", places.length > summary.count);
   if (button.title !== description) button.title = button.ariaLabel = description;
   const sign = signs && el("span", { class: "sign" }, signs);
   if (button.textContent !== signs + text) patchChildren(button, [sign, text && new Text(text)].filter(Boolean));
