@@ -137,6 +137,7 @@ nav:
       - reference/settings.md
       - reference/command-line.md
       - reference/inference.md
+      - reference/sparql-constraints.md
       - reference/triggers.md
       - reference/history.md
       - reference/storage.md
