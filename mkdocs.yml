@@ -84,6 +84,7 @@ nav:
       - concepts.md
       - use/web-interface.md
       - use/dashboards.md
+      - use/maps.md
   - Subscribe to queries:
       - use/subscriptions.md
       - use/time.md

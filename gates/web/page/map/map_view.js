@@ -65,7 +65,7 @@ export class MapView extends DrawingView {
 }
 
 /**
- * Draw one place. Return { element, destroy() }, whose element fills its parent, which needs a height.
+ * Draw one place, and return the MapView. Its element fills its parent, which needs a height.
  *
  * @param position RDF terms: { shape } with a WKT or GeoJSON literal, or { lat, long }.
  */
