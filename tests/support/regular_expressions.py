@@ -7,6 +7,7 @@ from pyoxigraph import Literal, Store
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.workarounds.regex import compute_regex, compute_replace
 
 _QUANTIFIERS = [*[""] * 9, "?", "*", "+", "??", "*?", "+?", "{2}", "{1,3}", "{0,2}?", "{2,}"]
 
@@ -40,9 +41,13 @@ def _build_query(texts, pattern, flags, replacement):
     )
 
 
+def _read_row(matches, replaced):
+    return matches and matches.value == "true", replaced and replaced.value
+
+
 def _read_rows(solutions):
     rows = sorted(solutions, key=lambda row: int(row[0].value))
-    return [(matches and matches.value == "true", replaced and replaced.value) for _, matches, replaced in rows]
+    return [_read_row(matches, replaced) for _, matches, replaced in rows]
 
 
 def _translate_and_run(query):
@@ -59,5 +64,12 @@ def evaluate_in_broker(texts, pattern, flags, replacement):
     """Return for each text the values of REGEX and of REPLACE, which must not depend on how the pattern is given."""
     as_constant = _translate_and_run(_build_query(texts, Literal(pattern), flags, replacement))
     as_computed = _translate_and_run(_build_query(texts, f"STR({Literal(pattern)})", flags, replacement))
-    assert as_constant == as_computed, (pattern, flags, texts)
+    compiled = [
+        _read_row(
+            compute_regex(Literal(text), Literal(pattern), Literal(flags)),
+            compute_replace(Literal(text), Literal(pattern), Literal(replacement), Literal(flags)),
+        )
+        for text in texts
+    ]
+    assert as_constant == as_computed == compiled, (pattern, flags, texts)
     return as_constant

@@ -13,6 +13,6 @@ each solution if the pattern is not a constant, and finds one as short as `\w{1,
 | `pattern`   | Compiles a pattern once, and matches texts in linear time.                                   |
 | `process`   | Matches a long text in a process that can be stopped.                                        |
 
-`workarounds.regex` leaves a query's constant pattern to Oxigraph if the translation is small enough. All other patterns
-are matched by `pattern`. The differences from XPath that remain are in `docs/reference/sparql.md`.
+`workarounds.regex` leaves the translations in queries to Oxigraph where that is cheaper. `pattern` matches all others,
+and `sh:pattern`. The differences from XPath that remain are in `docs/reference/sparql.md`.
 """

@@ -31,13 +31,15 @@ from .syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tok
 Replacement: TypeAlias = Sequence[str | int]
 _Signature: TypeAlias = tuple[int, ...]  # the numbers of the classes that have a character
 
+MAX_CACHED_PATTERNS = 1024
+
 _LINE_FEED_CLASS, _WORD_CLASS = 0, 1
 _ASCII = "".join(map(chr, range(128)))
 _WORD_SYMBOLS = tuple(map(ord, string.ascii_letters + string.digits + "_"))
 _NON_WORD_SYMBOLS = tuple(sorted(set(range(128)) - {*_WORD_SYMBOLS, ord("\n")}))
 _ALL_SYMBOLS = range(ord("\n") + 1, 0xD800)
 _MAX_REMEMBERED_CHARS = 20_000
-_MAX_CACHED_PATTERNS, _MAX_CACHED_PATTERN_CHARS = 1024, 1000
+_MAX_CACHED_PATTERN_CHARS = 1000
 _RE2_BASE_BYTES, _RE2_BYTES_PER_STATE = 1 << 20, 200
 # Upper estimates, for a character in each active state, a character's symbol, and compiling.
 _TRANSITION_S, _SYMBOL_S, _COMPILATION_PER_STATE_S, _OXIGRAPH_COMPILATION_S = 20e-9, 100e-9, 0.5e-6, 0.01
@@ -273,5 +275,5 @@ def _compile_if_valid(expression: str, flags: str) -> Pattern | None:
         return None
 
 
-_get_short_pattern = lru_cache(maxsize=_MAX_CACHED_PATTERNS)(_compile_if_valid)
+_get_short_pattern = lru_cache(maxsize=MAX_CACHED_PATTERNS)(_compile_if_valid)
 _get_long_pattern = lru_cache(maxsize=16)(_compile_if_valid)

@@ -13,9 +13,11 @@ from .regex import (
     REGEX_FUNCTION,
     REPLACE_FUNCTION,
     REPLACEMENT_FUNCTION,
+    TRANSLATION_FUNCTION,
     compute_regex,
     compute_replace,
     convert_replacement,
+    translate_rare_pattern,
 )
 from .registers import STORE_FUNCTION, create_register_functions
 from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
@@ -27,6 +29,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     REPLACEMENT_FUNCTION: convert_replacement,
     SORTED_JOIN_FUNCTION: join_sorted_parts,
     TIME_SUM_FUNCTION: compute_time_sum,
+    TRANSLATION_FUNCTION: translate_rare_pattern,
 }
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
 

@@ -1,7 +1,11 @@
 r"""The workaround for REGEX and REPLACE, whose patterns and replacement strings Oxigraph reads in Rust's syntax.
 
-A constant pattern is translated (see `sparql.regex`), and stays with Oxigraph unless Oxigraph finds it too large. Such
-a pattern, and one that is not a constant, goes to a Python function that compiles it once.
+A constant pattern is translated (see `sparql.regex`), and stays with Oxigraph unless Oxigraph finds it too large. It
+then goes to a Python function that compiles it once.
+
+Oxigraph compiles a pattern that is not a constant for each solution. That is cheaper than the Python function if the
+pattern is small and rarely used, as in a join with thousands of patterns. So `TRANSLATION_FUNCTION` gives Oxigraph the
+first few uses of such a pattern, and fails for the others, which leaves them to the Python function.
 
 In Rust's replacement strings, `$1_` names a group `1_`, and a backslash escapes nothing. In XPath (Functions and
 Operators, 7.6.3), `$1_` is the first group and an underscore, `\$` is a dollar sign, and `\\` is a backslash. A Python
@@ -11,8 +15,9 @@ function converts the string for Oxigraph, if it has one of those characters.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import count
 from typing import NamedTuple
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
@@ -20,7 +25,13 @@ from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 from triplewire.broker.errors import UnsupportedPattern
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.regex import oxigraph
-from triplewire.broker.sparql.regex.pattern import Pattern, Replacement, format_replacement, get_pattern
+from triplewire.broker.sparql.regex.pattern import (
+    MAX_CACHED_PATTERNS,
+    Pattern,
+    Replacement,
+    format_replacement,
+    get_pattern,
+)
 from triplewire.broker.sparql.regex.syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tokens
 from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode
 
@@ -29,12 +40,14 @@ from .copies import OperandCopier
 REGEX_FUNCTION = NamedNode("urn:x-triplewire:regex")
 REPLACE_FUNCTION = NamedNode("urn:x-triplewire:replace")
 REPLACEMENT_FUNCTION = NamedNode("urn:x-triplewire:replacement")
+TRANSLATION_FUNCTION = NamedNode("urn:x-triplewire:regex-translation")
 
 _XSD_STRING = NamedNode(f"{XSD}string")
 _NO_FLAGS = Constant(TermKind.STRING, '""')
 _SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
 # Without counted repeats, Oxigraph is certain to accept so many tokens, and so many classes among them.
 _MAX_UNCHECKED_TOKENS, _MAX_UNCHECKED_CLASSES = 300, 8
+_USES_BEFORE_COMPILING = 8
 
 
 class ConstantPattern(NamedTuple):
@@ -92,25 +105,26 @@ def rewrite_regex(expression: Expression, copier: OperandCopier) -> None:
     flags_index = 3 if is_replace else 2
     # Oxigraph parses the arguments of a call without flags twice, which is exponential for nested calls.
     flags = f"{{{flags_index}}}" if len(arguments) > flags_index else '""'
-    constant = _find_constant_pattern(expression)
-    if constant is None:
-        pattern = None
-    elif constant.expression.placeholder_index is not None:
-        pattern = "{1}"
-    else:
-        text = _translate_constant(constant.expression.text, constant.flags.text)
-        # A template reads `{2}` as a field, even in double braces.
-        pattern = text and text.replace("{", r"\u007B").replace("}", r"\u007D")
-    if pattern is None and is_replace:
-        template = f"{REPLACE_FUNCTION} ( {{0}} , {{1}} , {{2}} , {flags} )"
-    elif pattern is None:
-        template = f"{REGEX_FUNCTION} ( {{0}} , {{1}} , {flags} )"
-    elif is_replace:
+    function = f"{REPLACE_FUNCTION} ( {{0}} , {{1}} , {{2}} ," if is_replace else f"{REGEX_FUNCTION} ( {{0}} , {{1}} ,"
+    in_python = f"{function} {flags} )"
+
+    def format_oxigraph_call(pattern: str) -> str:
+        if not is_replace:
+            return f"REGEX( {{0}} , {pattern} , {flags} )"
         converted = f"{REPLACEMENT_FUNCTION} ( {{2}} , {{1}} , {flags} )"
         replacement = f'IF( CONTAINS( {{2}} , "$" ) || CONTAINS( {{2}} , "\\\\" ) , {converted} , {{2}} )'
-        template = f"REPLACE( {{0}} , {pattern} , {replacement} , {flags} )"
+        return f"REPLACE( {{0}} , {pattern} , {replacement} , {flags} )"
+
+    constant = _find_constant_pattern(expression)
+    if constant is None:
+        template = f"COALESCE( {format_oxigraph_call(f'{TRANSLATION_FUNCTION} ( {{1}} , {flags} )')} , {in_python} )"
+    elif constant.expression.placeholder_index is not None:
+        template = format_oxigraph_call("{1}")
+    elif text := _translate_constant(constant.expression.text, constant.flags.text):
+        # A template reads `{2}` as a field, even in double braces.
+        template = format_oxigraph_call(text.replace("{", r"\u007B").replace("}", r"\u007D"))
     else:
-        template = f"REGEX( {{0}} , {pattern} , {flags} )"
+        template = in_python
     copier.rewrite(expression, template, arguments)
 
 
@@ -126,9 +140,8 @@ def _translate_constant(expression_text: str, flags_text: str) -> str | None:
         return expression_text  # Oxigraph refuses the query
     try:
         tokens = read_tokens(expression, flags)
-        if "q" in flags and "x" in flags:  # Oxigraph would drop the spaces
+        if (translation := _join_tokens(tokens, expression, flags)) is None:
             return None
-        translation = expression if "q" in flags else "".join(token.text for token in tokens)
         if _is_certainly_small(tokens) or oxigraph.search(translation, flags, "") is not None:
             return str(Literal(translation))
         if get_pattern(expression, flags) is None:
@@ -138,6 +151,12 @@ def _translate_constant(expression_text: str, flags_text: str) -> str | None:
     except PatternError:
         pass
     return None
+
+
+def _join_tokens(tokens: Sequence[Token], expression: str, flags: str) -> str | None:
+    if "q" not in flags:
+        return "".join(token.text for token in tokens)
+    return None if "x" in flags else expression  # Oxigraph would drop the spaces
 
 
 def _parse_string(text: str) -> str:
@@ -170,6 +189,31 @@ def _get_pattern_for(text: object, expression: object, flags: object) -> Pattern
     return None
 
 
+def translate_rare_pattern(expression: Literal, flags: Literal) -> Literal | None:
+    """Return the translation of a small pattern for its first few uses, and otherwise None."""
+    if not (isinstance(expression, Literal) and isinstance(flags, Literal) and expression.datatype == _XSD_STRING):
+        return None
+    key = expression.value, flags.value
+    if sum(map(len, key)) > _MAX_UNCHECKED_TOKENS or next(_get_use_counter(*key)) >= _USES_BEFORE_COMPILING:
+        return None
+    return _translate_small_pattern(*key)
+
+
+@lru_cache(maxsize=MAX_CACHED_PATTERNS)  # so patterns that would displace each other there are never compiled
+def _get_use_counter(_expression: str, _flags: str) -> Iterator[int]:
+    return count()
+
+
+@lru_cache(maxsize=8192)
+def _translate_small_pattern(expression: str, flags: str) -> Literal | None:
+    try:
+        tokens = read_tokens(expression, flags)
+    except PatternError:
+        return None
+    translation = _join_tokens(tokens, expression, flags) if _is_certainly_small(tokens) else None
+    return None if translation is None else Literal(translation)
+
+
 def compute_regex(text: Literal, expression: Literal, flags: Literal) -> Literal | None:
     """Compute REGEX. None is an error."""
     pattern = _get_pattern_for(text, expression, flags)
@@ -187,7 +231,7 @@ def compute_replace(text: Literal, expression: Literal, replacement: Literal, fl
 
 def convert_replacement(replacement: Literal, expression: Literal, flags: Literal) -> Literal | None:
     """Convert a replacement string from XPath's syntax to Rust's. None is an error."""
-    if replacement.datatype != _XSD_STRING:
+    if not (isinstance(replacement, Literal) and replacement.datatype == _XSD_STRING):
         return None
     group_count = _count_groups(expression.value, flags.value)
     return Literal(format_replacement(_parse_replacement(replacement.value, group_count, flags.value)))
