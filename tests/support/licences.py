@@ -152,6 +152,8 @@ def _list_vendored_code() -> list[str]:
             "d3-force (graph layout, ISC), Lucide (icons, ISC), N3.js (Turtle parser, MIT) and",
             "world-atlas (Natural Earth's coastlines, ISC).",
             f"Their licenses and those of their dependencies are in `{path}`.",
+            "",
+            "`broker/sparql/regex/blocks.py` lists the blocks of the Unicode Character Database (Unicode-DFS-2016).",
         )
     ]
 
