@@ -463,8 +463,8 @@ def test_chart_needs_a_login_and_stops_at_the_logout(browser, tmp_path):
 def test_invalid_history_tiles_name_their_fault(page):
     causes = {
         '"history"': {"history": "values"},
-        '"keys"': {"history": {"name": "values", "keys": ["urn:a"]}},
-        '"range"': {"history": {"name": "values", "range": "P1M"}},
+        '"history.keys"': {"history": {"name": "values", "keys": ["urn:a"]}},
+        '"history.range"': {"history": {"name": "values", "range": "P1M"}},
         '"sparql"': {"history": {"name": "values"}, "sparql": "ASK {}"},
     }
     for cause, definition in causes.items():
