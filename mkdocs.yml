@@ -81,6 +81,7 @@ nav:
   - Start:
       - install.md
       - building.md
+      - stations.md
       - concepts.md
       - use/web-interface.md
       - use/dashboards.md

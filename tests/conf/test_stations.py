@@ -1,0 +1,107 @@
+"""Tests of `python -m triplewire.conf.stations`, the example bike-share network."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import re
+import signal
+import subprocess
+import sys
+from collections import Counter
+from contextlib import contextmanager
+from datetime import datetime
+from urllib.parse import urlsplit
+
+import httpx
+import pytest
+from browser.audit import save_screenshots
+from browser.dashboards import table_rows, tile
+from playwright.sync_api import expect
+from support.pages import chromium, open_page
+from support.running import is_listening
+from support.waiting import wait_until
+
+from triplewire.conf.stations.generator import read_stations
+
+PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.stations", "--http-port", "0", "--feed-port", "0")
+# The first digit of a station's ID gives its area, independently of the polygons.
+AREAS = {
+    digit: f"http://example.org/area/{name}" for digit, name in zip("123", ("harbor", "center", "hills"), strict=True)
+}
+
+
+@contextmanager
+def run_example(folder, last_line):
+    """Run the example until it prints `last_line`, and yield the broker's URL. Then check that Ctrl-C stops it."""
+    with subprocess.Popen([*PROGRAM, folder], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            output = ""
+            while last_line not in output:
+                line = process.stdout.readline()
+                assert line, output
+                output += line
+            yield re.search(r"--url (\S+)", output)[1]
+        finally:
+            process.send_signal(signal.SIGINT)
+            process.communicate(timeout=60)
+    assert process.returncode == 0
+    assert not any(is_listening(urlsplit(url).port) for url in re.findall(r"http://127\S+", output))
+
+
+def get_rows(url, **parameters):
+    response = httpx.get(url, params=parameters, headers={"Accept": "text/csv"}, timeout=30)
+    return list(csv.DictReader(io.StringIO(response.raise_for_status().text)))
+
+
+def check_present_sums(url, folder, query):
+    # One query reads the sums and their time, because the feed keeps changing both.
+    query = f"SELECT DISTINCT ?area ?bikes ?at {{ {{ {query} }} [] ex:reportedAt ?at }}"
+    wait_until(lambda: get_rows(f"{url}/query", query=query), timeout_s=60)
+    rows = get_rows(f"{url}/query", query=query)
+    epoch_s = int(datetime.fromisoformat(rows[0]["at"]).timestamp())
+    expected = Counter()
+    for station in read_stations(folder / "stations.csv"):
+        expected[AREAS[station.station_id[0]]] += station.count_bikes(epoch_s)
+    assert {row["area"]: int(row["bikes"]) for row in rows} == dict(expected)
+
+
+def check_past_sums(url, folder, key_query):
+    (path,) = (folder / "past").iterdir()
+    readings = list(csv.DictReader(io.StringIO(path.read_text(encoding="utf-8"))))
+    end = readings[-1]["time"]  # live readings can share this last interval
+    expected = Counter()
+    for reading in readings:
+        if reading["time"] < end:
+            expected[AREAS[reading["station_id"][0]], datetime.fromisoformat(reading["time"])] += int(reading["bikes"])
+    rows = get_rows(f"{url}/history/bikes", keys=key_query, combine="sum", every="PT15M", aggregates="first", to=end)
+    assert len(expected) > 800
+    assert {(row["area"], datetime.fromisoformat(row["time"])): float(row["first"]) for row in rows} == dict(expected)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_path):
+    folder = tmp_path / "stations"
+    with run_example(folder, "Ctrl-C") as url:
+        tiles = {entry["title"]: entry for entry in json.loads((folder / "dashboard.json").read_bytes())["tiles"]}
+        check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
+        check_past_sums(url, folder, tiles["Bikes by area over time"]["history"]["keyQuery"])
+        # Past and live readings share one series for each station.
+        assert len(get_rows(f"{url}/history/bikes", last=1)) == len(read_stations(folder / "stations.csv"))
+        size = {"width": 1280, "height": 1000}
+        with chromium() as browser, open_page(browser, url, "dashboards?stored=stations", viewport=size) as page:
+            expect(page.locator(".tile[data-state=live]")).to_have_count(len(tiles), timeout=60_000)
+            expect(table_rows(page, "Bikes by area")).to_have_count(len(AREAS))
+            expect(tile(page, "Bikes at each station").locator("path.area")).to_have_count(len(AREAS))
+            expect(tile(page, "Bikes by area over time").locator(".chart-plot")).to_be_visible()
+            save_screenshots(page, "stations")
+
+    with (folder / "stations.csv").open("a", encoding="utf-8") as register:
+        register.write("306,Zoo,0.015,0.05,50\n")
+    with run_example(folder, "#dashboards") as url:
+        wait_until(
+            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:bikes ?n }'), timeout_s=60
+        )
+        check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
