@@ -155,7 +155,7 @@ def test_groups_and_their_rows_follow_updates_incrementally(page, broker, axe):
     expect(messages(page)).to_have_count(3)
     expect(group.locator("summary")).to_be_focused()
     evaluations = list_evaluations(broker)
-    assert len(evaluations) == 4
+    assert len(evaluations) == 5
     assert not any(evaluation.startswith("full") for evaluation in evaluations)
 
     update(broker, "DROP ALL")
@@ -411,3 +411,13 @@ def test_soda_hall_shows_the_violations_of_brick(browser, axe):
         link.click()
         expect(page.locator(".resource-triples .severity").first).to_be_visible()
         save_screenshots(page, "validation-soda-hall-resource")
+
+
+def test_incomplete_report_without_results_is_not_shown_as_valid(browser, tmp_path):
+    shapes = write_shapes(tmp_path, ":S sh:targetClass :Sensor ; sh:nodeKind sh:IRI ; sh:noSuchConstraint 1 .")
+    with (
+        run_broker(f"validation.shapes={shapes}", "validation.skip_unsupported=true") as broker,
+        open_page(browser, broker.http, "validation") as page,
+    ):
+        expect(page.locator(".validation-view .notice.warning")).to_be_visible()
+        expect(page.get_by_text("The data is valid")).to_be_hidden()

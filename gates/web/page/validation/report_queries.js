@@ -31,6 +31,12 @@ export const buildReportsQuery = selectedReport =>
     `ORDER BY ${selectedReport ? `DESC(?report = <${selectedReport}>) ` : ""}?report LIMIT ${MAX_REPORTS}`,
   );
 
+/** Build the query for those of the properties `names` that a report has. Each says that a report is incomplete. */
+export const buildGapsQuery = (report, names) =>
+  selectFromReports(report, "DISTINCT ?gap", [
+    names.map(name => `{ ?header <urn:triplewire:${name}> ?value BIND("${name}" AS ?gap) }`).join(" UNION "),
+  ]);
+
 export const buildTotalsQuery = report =>
   selectFromReports(
     report,

@@ -11,11 +11,18 @@ import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { MessageGroup } from "./message_group.js";
-import { buildMessagesQuery, buildReportsQuery, buildTotalsQuery } from "./report_queries.js";
+import { buildGapsQuery, buildMessagesQuery, buildReportsQuery, buildTotalsQuery } from "./report_queries.js";
 import { arrangeChildren, keepPreferredLanguage } from "./result_view.js";
 import { compareSeverities, severityCountBadge } from "./severities.js";
 
 const GROUPS_PER_PAGE = 100;
+// By the property with which a report states the gap.
+const GAP_DESCRIPTIONS = {
+  checksNothing: "No shape has both a target and a constraint.",
+  omittedChecks: "Some results do not fit into validation.max_results.",
+  failure: "A SPARQL constraint could not be fully evaluated.",
+  skippedParts: "Parts of the shapes are not supported, and are left out.",
+};
 
 /** View for Tabs, which subscribes only while it is visible. The route's parameter `report` selects one report. */
 export class ValidationView {
@@ -41,6 +48,7 @@ export class ValidationView {
     this.state = el("span", { class: "tools spacer" });
     this.totalBadges = el("div", { class: "tools validation-totals", role: "status" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
+    this.gapNotice = el("p", { class: "notice warning", role: "status", hidden: true });
     this.list = el("div", { class: "card message-groups", hidden: true });
     this.moreButton = button("Show more messages", () => this.showMore(), { hidden: true });
     this.conforms = emptyState(
@@ -54,6 +62,7 @@ export class ValidationView {
       { class: "view validation-view" },
       el("div", { class: "view-header" }, el("h2", {}, "Validation"), this.state, this.graphField),
       this.problem,
+      this.gapNotice,
       this.totalBadges,
       this.list,
       this.moreButton,
@@ -84,12 +93,13 @@ export class ValidationView {
   subscribe() {
     this.unsubscribe();
     this.maxGroups = GROUPS_PER_PAGE;
-    this.models = [new QueryResults(), new QueryResults(), new QueryResults()];
-    [this.reports, this.totals, this.messages] = this.models;
+    this.models = [new QueryResults(), new QueryResults(), new QueryResults(), new QueryResults()];
+    [this.reports, this.gaps, this.totals, this.messages] = this.models;
     this.state.replaceChildren(createStateBadge(this.messages));
     for (const results of this.models)
       for (const type of ["rows", "state"]) results.addEventListener(type, this.scheduleRender);
     this.reports.run(buildReportsQuery(this.report), { isLive: true });
+    this.gaps.run(buildGapsQuery(this.report, Object.keys(GAP_DESCRIPTIONS)), { isLive: true });
     this.totals.run(buildTotalsQuery(this.report), { isLive: true });
     this.messages.run(buildMessagesQuery(this.report), { isLive: true });
     this.render();
@@ -115,13 +125,14 @@ export class ValidationView {
       .map(({ report }) => report.value)
       .sort();
     if (this.reports.hasResults || this.reports.error) this.showGraphOptions(reports);
+    this.showGaps();
     this.showTotals();
     const groups = groupByMessage(this.messages.rows());
     this.showGroups(groups.slice(0, this.maxGroups));
     this.moreButton.hidden = groups.length <= this.maxGroups;
     const isEmpty = groups.length === 0 && this.models.every(({ state }) => state === "live");
     const hasReport = this.report ? reports.includes(this.report) : reports.length > 0;
-    this.conforms.hidden = !(isEmpty && hasReport);
+    this.conforms.hidden = !(isEmpty && hasReport && this.gapNotice.hidden);
     this.noReport.hidden = !(isEmpty && !hasReport);
   }
 
@@ -133,6 +144,12 @@ export class ValidationView {
       this.graphSelect.replaceChildren(...values.map(value => el("option", { value }, describe(value))));
     }
     if (this.graphSelect.value !== (this.report ?? "")) this.graphSelect.value = this.report ?? "";
+  }
+
+  showGaps() {
+    const descriptions = this.gaps.rows().map(({ gap }) => GAP_DESCRIPTIONS[gap.value]);
+    setText(this.gapNotice, ["The report is incomplete.", ...descriptions.sort()].join(" "));
+    this.gapNotice.hidden = descriptions.length === 0;
   }
 
   showTotals() {
