@@ -88,10 +88,7 @@ class Pattern:
         except UnsupportedPatternError:
             if oxigraph.search(*self._translation, "") is None:
                 raise
-        if self._structure is None:
-            self._search_in_oxigraph("")
-        else:
-            self._get_alphabet(_ASCII)
+        self.search("")  # compiles the pattern, or raises
 
     def _number_class(self, token: Token) -> int:
         key = f"(?i:{token.text})" if "i" in token.flags else token.literal or f"(?:{token.text})"
