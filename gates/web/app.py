@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import asdict
 from html import escape
 from importlib.metadata import version
 from importlib.resources import files
@@ -217,7 +216,7 @@ def _render_index(
         "VALIDATION": "on" if validates else "off",
         "STREAMS": "own" if has_own_streams else "default",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
-        "MAP": json.dumps(asdict(map_config)),
+        "MAP": _serialize_map_settings(map_config),
     }
     for name, value in placeholders.items():
         page = page.replace(f"__{name}__", escape(value))
@@ -226,6 +225,18 @@ def _render_index(
     )
     page = page.replace("<!-- warning -->\n", notice if warning else "")
     return page.replace("<!-- assets -->\n", "".join(_build_asset_links()))
+
+
+def _serialize_map_settings(config: MapConfig) -> str:
+    return json.dumps(
+        {
+            "tileUrl": config.tile_url,
+            "darkTileUrl": config.dark_tile_url,
+            "attribution": config.attribution,
+            "attributionUrl": config.attribution_url,
+            "maxZoom": config.max_zoom,
+        }
+    )
 
 
 def _build_asset_links() -> Iterator[str]:

@@ -21,7 +21,7 @@ export class Background {
   constructor(map) {
     this.map = map;
     this.failedTiles = new Set();
-    const { tile_url: tileUrl, attribution, attribution_url: href } = mapSettings;
+    const { tileUrl, attribution, attributionUrl: href } = mapSettings;
     this.notice = el("span", { class: "map-notice" });
     const credit = href ? el("a", { href, target: "_blank", rel: "noreferrer" }, attribution) : attribution;
     this.element = el(
@@ -36,7 +36,7 @@ export class Background {
   }
 
   addTiles() {
-    const { tile_url: lightUrl, dark_tile_url: darkUrl, max_zoom: maxNativeZoom } = mapSettings;
+    const { tileUrl: lightUrl, darkTileUrl: darkUrl, maxZoom: maxNativeZoom } = mapSettings;
     const chooseUrl = () => (isDarkTheme() && darkUrl) || lightUrl;
     // The page sends no Referer, but OpenStreetMap requires one. The origin has neither a token nor a dashboard's link.
     const options = { referrerPolicy: "strict-origin", maxNativeZoom, maxZoom: this.map.getMaxZoom() };
