@@ -29,7 +29,8 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
-from triplewire.broker.validation.query_results import Evaluation, QueryResults
+from triplewire.broker.validation.evaluation import Evaluation
+from triplewire.broker.validation.query_results import QueryResults
 from triplewire.broker.validation.shape_queries import ShapeQuery
 from triplewire.broker.validation.validator import ShapeValidator
 from triplewire.spu.units.unit import EvaluationStrategy

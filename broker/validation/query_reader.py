@@ -31,7 +31,7 @@ from .prebinding import (
     substitute_path,
 )
 from .reachability import find_reachable
-from .recursion import list_references
+from .recursion import MAX_SHAPE_DEPTH, list_references
 from .shape_queries import ConstraintQuery, ShapeQuery, TargetQuery
 from .shapes import Shape
 from .shapes_graph import MalformedValue, ShapesGraph
@@ -174,7 +174,7 @@ class QueryReader:
 
     def _build_focus_pattern(self, shape: Shape, children: frozenset[Shape] = frozenset()) -> str:
         """Return a pattern that binds `?this` once to each focus node of a shape, or "" if it can have none."""
-        if shape in children:
+        if shape in children or len(children) > MAX_SHAPE_DEPTH:  # only a cycle can be that deep
             raise UnsupportedFeature("its use under a recursive sh:property")
         if shape not in self._focus_patterns:
             patterns = [*_list_core_target_patterns(shape), *self._target_patterns.get(shape, ())]

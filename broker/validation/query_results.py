@@ -25,19 +25,17 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.derived_graphs import FAILURE, PENDING, DerivedKind, SourceGraph
 from triplewire.broker.errors import BrokerError, EvaluationTooSlow
-from triplewire.broker.model import BindingsDelta, GraphName, QuadDelta, Query, Row, Term
-from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_for_rights
+from triplewire.broker.model import BindingsDelta, GraphName, QuadDelta, Term
 
 from .counts import ResultCounts, find_report_source
 from .data_graph import DataGraph, GraphChanges, MergedGraph, StoreReader
+from .evaluation import Evaluation
 from .interpreter import Result
-from .prebinding import THIS
 from .report import ReportGraph, count_results, find_query_digest, get_query_tag
-from .shape_queries import ShapeQuery, Solution, TargetQuery
+from .shape_queries import ShapeQuery, TargetQuery
 from .shapes import Check
 
 _DEFAULT_GRAPH = DefaultGraph()
-_TRUE = Literal(True)
 _NODES_PER_WRITE = 500
 # Above either limit, all nodes that a SPARQL target selects are checked again, instead of tracing the change.
 _MAX_TRACED_QUADS = 2000
@@ -45,79 +43,6 @@ _MAX_TRACING_CHECKPOINTS = 20
 
 # Runs a computation that reads the store and returns sets of quads, as `ComputationRunner.run` does.
 ComputeQuads = Callable[[Callable[[StoreReader], Sequence[set[Quad]]]], Sequence[set[Quad]]]
-
-
-class Evaluation:
-    """The solutions of one query for one graph.
-
-    Attributes:
-        request: The query with its dataset, which has neither another graph nor a report.
-        rows_by_focus: The solutions.
-        is_loaded: Whether the solutions have arrived, and have not been interrupted by an error since.
-        error: Why the query could not be evaluated the last time.
-        changed_nodes: The focus nodes whose stored results may be wrong.
-        withheld_nodes: The focus nodes whose results may be incomplete because of `max_results`.
-        unclaimed_digests: The results that were stored at the start, and that no focus node has claimed yet.
-    """
-
-    def __init__(self, query: ShapeQuery, source: SourceGraph) -> None:
-        self.query = query
-        self.source = source
-        graphs = tuple(dict.fromkeys((DEFAULT_GRAPH, graph_name_for_rights(source))))
-        self.request = Query(query.text, graphs if len(graphs) > 1 else (), readable_graphs=frozenset(graphs))
-        self.rows_by_focus: dict[Term, Counter[Row]] = {}
-        self.is_loaded = False
-        self.error = ""
-        self.changed_nodes: set[Term] = set()
-        self.withheld_nodes: set[Term] = set()
-        self.unclaimed_digests: set[str] = set()
-        self._variables: tuple[str, ...] = ()
-        self._failure_count = 0
-
-    def apply(self, delta: BindingsDelta) -> set[Term]:
-        """Apply a change of the solutions, or replace them unless they are loaded. Return the nodes concerned."""
-        nodes: set[Term] = set()
-        if not self.is_loaded:
-            nodes.update(self.rows_by_focus)
-            self.rows_by_focus, self._variables, self._failure_count = {}, delta.vars, 0
-            self.is_loaded, self.error = True, ""
-        focus_index = self._variables.index(THIS)
-        failure_index = self._variables.index("failure") if "failure" in self._variables else None
-        for row, change in delta.signed_counts().items():
-            focus = row[focus_index]
-            assert focus is not None, "the focus pattern binds it"
-            nodes.add(focus)
-            if failure_index is not None and row[failure_index] == _TRUE:  # 5.3
-                self._failure_count += change
-                continue
-            rows = self.rows_by_focus.setdefault(focus, Counter())
-            rows[row] += change
-            if not rows[row]:
-                del rows[row]
-            if not rows:
-                del self.rows_by_focus[focus]
-        return nodes
-
-    def find_results(self, nodes: Iterable[Term], data: DataGraph, limit: int) -> dict[Term, list[Result]]:
-        """Return up to `limit` results for each of some nodes. Nodes without a solution are left out."""
-        solutions = {node: self._list_solutions(node, limit) for node in nodes if node in self.rows_by_focus}
-        return self.query.find_results(solutions, data, limit)
-
-    def _list_solutions(self, focus: Term, limit: int) -> Iterator[Solution]:
-        rows = self.rows_by_focus[focus]
-        # If only some solutions become results, they must be the same ones after a restart.
-        for row in rows if rows.total() <= limit else sorted(rows, key=str):
-            solution = {name: term for name, term in zip(self._variables, row, strict=True) if term is not None}
-            yield from repeat(solution, rows[row])
-
-    @property
-    def problem(self) -> str:
-        """Why the results of the query are incomplete, or "" if they are complete or merely late."""
-        if self.error:
-            return self.error
-        if self._failure_count:
-            return "a solution binds ?failure to true"
-        return "the SPARQL queries have reached validation.max_results" if self.withheld_nodes else ""
 
 
 class QueryResults:
@@ -394,7 +319,7 @@ class QueryResults:
 
 def build_pending_mark(report: NamedNode) -> Quad:
     """Return the quad with which a report says that the results of some queries are still to come."""
-    return Quad(report, PENDING, _TRUE, report)
+    return Quad(report, PENDING, Literal(True), report)
 
 
 def _build_undoing_changes(

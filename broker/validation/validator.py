@@ -36,7 +36,8 @@ from triplewire.broker.update.quad_sets import amend_quad_set
 from .counts import ResultCounts, find_report_source
 from .data_graph import StoreReader
 from .dependencies import DependencyIndex
-from .query_results import Evaluation, QueryResults, build_pending_mark
+from .evaluation import Evaluation
+from .query_results import QueryResults, build_pending_mark
 from .reader import LoadedShapes
 from .refusal import find_refusal
 from .report import find_query_digest, get_query_tag

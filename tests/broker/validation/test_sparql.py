@@ -90,6 +90,7 @@ def test_results_are_written_before_the_update_is_answered(tmp_path):
         ("SELECT $this { SELECT $this { FILTER($this = :c) } }", "c"),
         ("SELECT DISTINCT $this { $this :p ?x } LIMIT 1", "a b"),
         ("SELECT $this { $this :p ?x } LIMIT 0", ""),
+        ("SELECT $this { FILTER NOT EXISTS { $this :p/^:q [] FILTER(true) $this a/:sub* :A } }", "b c"),
     ],
 )
 def test_this_is_prebound_to_each_focus_node_once(tmp_path, query, focus_nodes):
