@@ -18,7 +18,7 @@ from pyoxigraph import Quad, RdfFormat, Store, Triple, parse, serialize
 from support.benchmarks import BenchmarkTable
 from support.building import find_soda_hall_files
 from support.following import rows
-from support.validation import to_rdflib
+from support.validation import to_rdflib, write_core_shapes
 
 from triplewire.broker.namespaces import RDFS, SHACL
 
@@ -57,11 +57,11 @@ def measure_cpu_s(broker):
     return cpu_s([broker.process.pid]) + times.children_user + times.children_system
 
 
-def test_edits_and_readings_in_soda_hall():
+def test_edits_and_readings_in_soda_hall(tmp_path):
     paths = find_soda_hall_files()
     shapes, building = ([quad.triple for quad in parse(path=path)] for path in paths)
     data = building + [triple for triple in shapes if triple.predicate.value == f"{RDFS}subClassOf"]
-    settings = "--memory", f"--set=validation.shapes={paths[0]}", "--set=validation.skip_unsupported=true"
+    settings = "--memory", f"--set=validation.shapes={write_core_shapes(tmp_path, shapes)}"
     table = BenchmarkTable("CPU ms per update", "update", "plain", "validation", "ratio", "of pySHACL's time")
     with contextlib.ExitStack() as stack:
         brokers = [stack.enter_context(serve("--memory")), stack.enter_context(serve(*settings))]

@@ -398,6 +398,7 @@ def test_soda_hall_shows_the_violations_of_brick(browser, axe):
                 headers={"Content-Type": "text/turtle"},
                 timeout=300,
             ).raise_for_status()
+        wait_until(lambda: not httpx.get(f"{broker.http}/health").json()["validation"]["queries_pending"], 300)
         violation_count = httpx.get(f"{broker.http}/health").json()["validation"]["violations"]
         select_tab(page, "Validation")
         expect(totals(page).first).to_have_text(f"{violation_count} violations")

@@ -11,7 +11,14 @@ from support.cluster_clients import PERMISSIONS, log_in, register
 from support.following import PREFIX, rows, update
 from support.running import RunningBroker
 from support.sharing import SharedDatasetCluster, send_update
-from support.validation import SENSOR_SHAPE, summarize_results, to_rdflib, validate_with_pyshacl, write_shapes
+from support.validation import (
+    SENSOR_SHAPE,
+    summarize_results,
+    to_rdflib,
+    validate_with_pyshacl,
+    write_core_shapes,
+    write_shapes,
+)
 from support.waiting import wait_until
 
 from triplewire.broker.derived_graphs import REPORT_GRAPH
@@ -167,13 +174,13 @@ def test_results_over_the_limit_stop_neither_a_start_on_kafka_nor_a_takeover(kaf
 
 @pytest.mark.interop
 @pytest.mark.timeout(900)
-def test_soda_hall_has_the_results_of_pyshacl(start):
+def test_soda_hall_has_the_results_of_pyshacl(start, tmp_path):
     """The data is the building with Brick's class hierarchy. Both validators leave out what is not SHACL Core."""
     schema, building = find_soda_hall_files()
     brick = [quad.triple for quad in parse(path=schema)]
     data = [quad.triple for quad in parse(path=building)]
     data += [triple for triple in brick if triple.predicate.value == f"{RDFS}subClassOf"]
-    broker = start("--memory", f"--set=validation.shapes={schema}", "--set=validation.skip_unsupported=true")
+    broker = start("--memory", f"--set=validation.shapes={write_core_shapes(tmp_path, brick)}")
     url, body = f"{broker.http}/rdf-graph-store", serialize(data, format=RdfFormat.N_TRIPLES)
     httpx.put(f"{url}?default", content=body, headers={"Content-Type": "text/turtle"}, timeout=300).raise_for_status()
     report = httpx.get(url, params={"graph": REPORT_GRAPH.value}, headers={"Accept": "text/turtle"}, timeout=60)

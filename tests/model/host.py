@@ -114,7 +114,10 @@ class Host:
                 else broker.automation.next_clock_tick_at_ns
             )
             if due_at_ns is None or due_at_ns > now_ns:
-                return broker.status_reporter.health()
+                health = broker.status_reporter.health()
+                if not health.get("validation", {}).get("queries_pending"):
+                    return health
+                await asyncio.sleep(0.02)  # for a background evaluation
         raise AssertionError("the broker does not settle")
 
     async def catch_up(self, sequence, has_leader_restarted):

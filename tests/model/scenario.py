@@ -246,6 +246,7 @@ class Scenario:
             triggers.choose(rng)
         retention.is_enabled = rng.random() < 0.8
         validation.is_enabled = rng.random() < 0.7
+        validation.has_queries = rng.random() < 0.7
 
     def _build_feature_settings(self, features):
         return {

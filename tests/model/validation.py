@@ -24,7 +24,16 @@ _SHAPES = """
 :Valued sh:targetObjectsOf sosa:hasResult ; sh:path qudt:value ; sh:minCount 1 ;
     sh:severity sh:Warning ; sh:message "m" .
 """
-_VIOLATED_SHAPES = (":OneWhole", ":Shown", ":Placed")
+_VIOLATED_SHAPES = (":OneWhole", ":Shown", ":Placed", ":Apart")
+_SPARQL_SHAPES = f"""
+: sh:declare [ sh:prefix "" ; sh:namespace "{expand(":")}" ] .
+:Apart sh:targetClass :Sensor ; sh:path :in ; sh:sparql :Outside .
+:Outside sh:prefixes : ; sh:message "m" ;
+    sh:select "SELECT $this ?value {{ $this $PATH ?value FILTER NOT EXISTS {{ ?value :partOf+ :house }} }}" .
+:Occupied sh:target [ sh:prefixes : ; sh:select "SELECT ?this {{ ?thing :in ?this }}" ] ;
+    sh:path :partOf ; sh:minCount 1 ; sh:severity sh:Warning ; sh:message "m" .
+"""
+_SPARQL_SHAPE_NAMES = (":Apart", ":Occupied")  # `refuse` does not cover them
 _OBJECT_TARGETS = {":Shown": ":shows", ":Valued": "sosa:hasResult"}
 
 
@@ -33,6 +42,7 @@ class Validation(Feature):
 
     def __init__(self, rng):
         self.is_enabled = True  # this takes effect with a restart or a reload
+        self.has_queries = rng.random() < 0.7  # likewise
         self._is_refusing = rng.random() < 0.25
 
     @property
@@ -40,7 +50,7 @@ class Validation(Feature):
         return self.is_enabled and self._is_refusing
 
     def build_settings(self, directory):
-        (directory / "shapes.ttl").write_text(PROLOGUE + _SHAPES)
+        (directory / "shapes.ttl").write_text(PROLOGUE + _SHAPES + (_SPARQL_SHAPES if self.has_queries else ""))
         shapes = [str(directory / "shapes.ttl")] if self.is_enabled else []
         return {"validation": {"shapes": shapes, "graphs": ["default", expand(":m")], "refuse": self.refuses}}
 
@@ -54,7 +64,7 @@ class Validation(Feature):
         view = View(asserted)
         quads = []
         for graph, report in REPORTS.items():
-            results = _find_results(view, graph)
+            results = _find_results(view, graph, has_queries=self.has_queries)
             triples = [triple for result in results for triple in _describe_result(report, *result)]
             if graph == DEFAULT:
                 conforms = f'"{"false" if results else "true"}"^^xsd:boolean'
@@ -68,7 +78,7 @@ class Validation(Feature):
 
     def check_health(self, model, report):
         if self.is_enabled:
-            assert report["validation"]["violations"] == len(_find_violations(model.view))
+            assert report["validation"]["violations"] == len(_find_violations(model.view, has_queries=self.has_queries))
 
 
 def is_header_of_named_report(quad):
@@ -76,14 +86,17 @@ def is_header_of_named_report(quad):
     return quad[0] == quad[3] == REPORTS[":m"] and quad[1] != "sh:result"
 
 
-def _find_violations(view):
-    return {
-        (graph, result) for graph in REPORTS for result in _find_results(view, graph) if result[0] in _VIOLATED_SHAPES
-    }
+def _find_violations(view, *, has_queries=False):
+    results = ((graph, result) for graph in REPORTS for result in _find_results(view, graph, has_queries=has_queries))
+    return {(graph, result) for graph, result in results if result[0] in _VIOLATED_SHAPES}
 
 
-def _find_results(view, graph):
+def _find_results(view, graph, *, has_queries):
     """Return the shape, the component, the focus node, the path and the value of each result."""
+    return [result for result in _find_all_results(view, graph) if has_queries or result[0] not in _SPARQL_SHAPE_NAMES]
+
+
+def _find_all_results(view, graph):
     in_default = _validate_graph(view, DEFAULT)
     if graph == DEFAULT:
         return in_default
@@ -116,7 +129,14 @@ def _validate_graph(view, graph):
     unhoused = [(s, room) for s, room in view.pairs(":in", graph) if not view.objects(room, ":partOf", graph)]
     unheard = find_instances(":Sensor") - find_objects("sosa:madeBySensor")
     empty = [node for node in find_objects("sosa:hasResult") if not view.objects(node, "qudt:value", graph)]
+    inside = set(view.subjects(":partOf", ":house", graph))
+    while new_parts := {part for part, whole in view.pairs(":partOf", graph) if whole in inside} - inside:
+        inside |= new_parts
+    sensors = find_instances(":Sensor")
+    outside = [(s, room) for s, room in view.pairs(":in", graph) if s in sensors and room not in inside]
     return [
+        *((":Apart", "SPARQL", sensor, ":in", room) for sensor, room in outside),
+        *((":Occupied", "MinCount", room, ":partOf", None) for room in {room for _, room in unhoused}),
         *((":OneWhole", "MaxCount", part, ":partOf", None) for part in parts),
         *(
             (":Shown", "Class", node, None, node)
@@ -141,6 +161,8 @@ def _describe_result(report, shape, component, focus, path, value):  # noqa: PLR
     yield result, "sh:sourceConstraintComponent", f"sh:{component}ConstraintComponent"
     yield result, "sh:resultSeverity", "sh:Violation" if shape in _VIOLATED_SHAPES else "sh:Warning"
     yield result, "sh:resultMessage", '"m"'
+    if component == "SPARQL":
+        yield result, "sh:sourceConstraint", ":Outside"
     if value is not None:
         yield result, "sh:value", value
     if path is not None and path.startswith("^"):

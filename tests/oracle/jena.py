@@ -13,6 +13,7 @@ from foreign.installs import environment
 from foreign.sparql_stores import FUSEKI, from_maven
 from oracle.building import PROLOGUE
 from oracle.results import Results, parse_results
+from pyoxigraph import RdfFormat, Triple, parse, serialize
 from support.requirements import program
 
 _SOURCES = Path(__file__).parent / "java"
@@ -23,22 +24,26 @@ class Undetermined(Exception):
     """A tolerance allows several results for a request, so Jena's result proves nothing."""
 
 
+def _start_driver(name: str, folder: Path) -> DriverProcess:
+    (jar,) = from_maven("fuseki", FUSEKI)
+    compiler = [program("javac"), "-proc:none", "-encoding", "UTF-8", "-cp", jar, "-d", folder]
+    subprocess.run([*compiler, *_SOURCES.glob("*.java")], env=environment(), check=True)
+    options = [
+        "-Xmx512m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-Duser.timezone=UTC",
+        "-Duser.language=en",
+    ]
+    command = [program("java"), *options, "-cp", f"{jar}{os.pathsep}{folder}", name]
+    return DriverProcess(command, environment())
+
+
 class Jena:
     """Client of `java/JenaDriver.java`, which it compiles into `folder` and starts."""
 
     def __init__(self, folder: Path) -> None:
-        (jar,) = from_maven("fuseki", FUSEKI)
-        compiler = [program("javac"), "-proc:none", "-encoding", "UTF-8", "-cp", jar, "-d", folder]
-        subprocess.run([*compiler, *_SOURCES.glob("*.java")], env=environment(), check=True)
-        options = [
-            "-Xmx512m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
-            "-Duser.timezone=UTC",
-            "-Duser.language=en",
-        ]
-        command = [program("java"), *options, "-cp", f"{jar}{os.pathsep}{folder}", "JenaDriver"]
-        self._driver = DriverProcess(command, environment())
+        self._driver = _start_driver("JenaDriver", folder)
         self._tolerances: list[str] = []
 
     def close(self) -> None:
@@ -65,3 +70,22 @@ class Jena:
         if reply["undetermined"]:
             raise Undetermined(text)
         return reply["body"]
+
+
+class JenaShacl:
+    """Client of `java/ShaclDriver.java`. `durations_s` has the time that each validation took, without parsing."""
+
+    def __init__(self, folder: Path) -> None:
+        self.durations_s: list[float] = []
+        self._driver = _start_driver("ShaclDriver", folder)
+
+    def close(self) -> None:
+        """Stop the JVM."""
+        self._driver.close()
+
+    def validate(self, shapes: Iterable[Triple], data: Iterable[Triple]) -> list[Triple]:
+        """Return the report on some triples. The shapes must have neither SERVICE nor `owl:imports`."""
+        shapes_text, data_text = (serialize(part, format=RdfFormat.N_TRIPLES).decode() for part in (shapes, data))
+        reply = self._driver.do("validate", shapes=shapes_text, data=data_text)
+        self.durations_s.append(reply["seconds"])
+        return [quad.triple for quad in parse(reply["report"], RdfFormat.N_TRIPLES)]

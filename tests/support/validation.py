@@ -32,6 +32,12 @@ def write_shapes(directory, turtle):
     return str(path)
 
 
+def write_core_shapes(directory, triples):
+    """Save shapes without their SPARQL constraints and targets, and return the file's name."""
+    core = (triple for triple in triples if triple.predicate.value not in {f"{SHACL}sparql", f"{SHACL}target"})
+    return write_shapes(directory, serialize(core, format=RdfFormat.N_TRIPLES).decode())
+
+
 class ValidatingBroker(automation.AutomatedBroker):
     """The store and the core for some shapes in Turtle. `validation` has further settings of that section."""
 
