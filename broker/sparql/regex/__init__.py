@@ -1,8 +1,8 @@
 r"""The regular expressions of REGEX, REPLACE and `sh:pattern`.
 
-The standards prescribe XPath's syntax (Functions and Operators 3.1, 5.6.1). Oxigraph reads that of Rust's `regex`
-library, in which some of the same texts mean something else. Oxigraph also compiles a pattern for each query, or for
-each solution if the pattern is not a constant, and finds one as short as `\w{1,20}` too large.
+The standards prescribe XPath's syntax (Functions and Operators 3.1, 5.6.1). Oxigraph uses the syntax of Rust's `regex`
+library, in which some patterns have a different meaning. Oxigraph also compiles a pattern for each query, or for each
+solution if the pattern is not a constant, and rejects one as short as `\w{1,20}` as too large.
 
 | module      | job                                                                                          |
 |-------------|----------------------------------------------------------------------------------------------|
@@ -13,6 +13,6 @@ each solution if the pattern is not a constant, and finds one as short as `\w{1,
 | `pattern`   | Compiles a pattern once, and matches texts in linear time.                                   |
 | `process`   | Matches a long text in a process that can be stopped.                                        |
 
-`workarounds.regex` leaves the translations in queries to Oxigraph where that is cheaper. `pattern` matches all others,
-and `sh:pattern`. The differences from XPath that remain are in `docs/reference/sparql.md`.
+`workarounds.regex` lets Oxigraph match a query's translated patterns where that is cheaper. `pattern` matches all the
+others, and every `sh:pattern`. The remaining differences from XPath are in `docs/reference/sparql.md`.
 """

@@ -1,11 +1,11 @@
 r"""Compiled patterns, which RE2 matches in linear time.
 
-A class such as `\w` takes an automaton over UTF-8 hundreds of states, and `\w{1,64}` takes 64 times as many. But a
-pattern distinguishes only a few kinds of characters: `^\w{1,64}$` knows those in `\w` and all others. So each kind gets
-a symbol, a text is rewritten character by character into symbols, and RE2 sees only `^[a]{1,64}$`. Positions in the
-symbols are positions in the text.
+An automaton over UTF-8 needs hundreds of states for a class such as `\w`, and 64 times as many for `\w{1,64}`. But a
+pattern distinguishes only a few kinds of characters: for `^\w{1,64}$`, those in `\w` and all others. So each kind gets
+a *symbol*, a text is rewritten character by character into symbols, and RE2 sees only `^[a]{1,64}$`. Each symbol has
+the same position as its character in the text.
 
-Oxigraph decides which characters a class has. So classes, case folding and the version of Unicode are the same here as
+Oxigraph decides which characters a class contains. So classes, case folding and the version of Unicode are the same here as
 in the patterns that Oxigraph matches itself. Characters are classified when they first occur, and RE2 compiles the
 pattern again only if one is of a new kind.
 
@@ -29,7 +29,7 @@ from .syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tok
 
 # Pieces of text, and the numbers of the groups whose matches belong between them.
 Replacement: TypeAlias = Sequence[str | int]
-_Signature: TypeAlias = tuple[int, ...]  # the numbers of the classes that have a character
+_Signature: TypeAlias = tuple[int, ...]  # the numbers of the classes that contain a character
 
 MAX_CACHED_PATTERNS = 1024
 
@@ -41,13 +41,14 @@ _ALL_SYMBOLS = range(ord("\n") + 1, 0xD800)
 _MAX_REMEMBERED_CHARS = 20_000
 _MAX_CACHED_PATTERN_CHARS = 1000
 _RE2_BASE_BYTES, _RE2_BYTES_PER_STATE = 1 << 20, 200
-# Upper estimates, for a character in each active state, a character's symbol, and compiling.
+# Upper estimates of the time to advance one active state by a character, to convert a character to its symbol, to
+# compile one state in RE2, and to compile a pattern in Oxigraph.
 _TRANSITION_S, _SYMBOL_S, _COMPILATION_PER_STATE_S, _OXIGRAPH_COMPILATION_S = 20e-9, 100e-9, 0.5e-6, 0.01
 
 
 @dataclass(frozen=True, slots=True)
 class _Alphabet:
-    """The symbols of the characters seen so far. Threads share it without a lock, so it is replaced when it grows.
+    """The symbols of the characters seen so far. Threads share an alphabet without a lock, so growth copies it.
 
     `programs` has RE2's programs for these symbols, by process and by whether they capture groups. A fork compiles its
     own, because another thread may have held a program's lock at the time of the fork.
@@ -80,7 +81,7 @@ class Pattern:
         self._has_word_boundary = any(token.text in {r"\b", r"\B"} for token in tokens)
         # A class is a single character, or else a text in Rust's syntax.
         self._class_numbers = {"\n": _LINE_FEED_CLASS} | ({r"(?:\w)": _WORD_CLASS} if self._has_word_boundary else {})
-        numbers = [self._number_class(token) for token in tokens if token.kind is Kind.CHARACTER]
+        numbers = [self._assign_class_number(token) for token in tokens if token.kind is Kind.CHARACTER]
         self._alphabet = _Alphabet()
         self._structure: Fragment | None = None
         try:
@@ -90,7 +91,7 @@ class Pattern:
                 raise
         self.search("")  # compiles the pattern, or raises
 
-    def _number_class(self, token: Token) -> int:
+    def _assign_class_number(self, token: Token) -> int:
         key = f"(?i:{token.text})" if "i" in token.flags else token.literal or f"(?:{token.text})"
         return self._class_numbers.setdefault(key, len(self._class_numbers))
 
@@ -104,7 +105,7 @@ class Pattern:
 
     def prepare(self, text: str, pause: Callable[[], None]) -> None:
         """Classify the new characters of a text, as `search` would. `pause` is called often, and may raise."""
-        self._get_alphabet(text, pause)
+        self._extend_alphabet(text, pause)
 
     def search(self, text: str) -> bool:
         """Return whether a text has a match.
@@ -112,17 +113,17 @@ class Pattern:
         Raises:
             UnsupportedPatternError: The pattern needs Oxigraph for this text, and is too large for it.
         """
-        if (alphabet := self._get_alphabet(text)) is None:
+        if (alphabet := self._extend_alphabet(text)) is None:
             return self._search_in_oxigraph(text)
         symbols = text.translate(alphabet.symbols_by_code_point)
         return self._get_program(alphabet, captures=False).search(symbols.encode()) is not None
 
     def replace(self, text: str, replacement: Replacement) -> str:
         """Replace each match in a text. The errors are those of `search`."""
-        if (alphabet := self._get_alphabet(text)) is None:
+        if (alphabet := self._extend_alphabet(text)) is None:
             result = oxigraph.replace(*self._translation, text, format_replacement(replacement))
             if result is None:
-                raise self._explain_refusal()
+                raise self._build_refusal_error()
             return result
         groups = {part for part in replacement if isinstance(part, int)}
         pieces = []
@@ -134,7 +135,7 @@ class Pattern:
         return "".join(pieces) + text[position:]
 
     def _find_matches(self, text: str, alphabet: _Alphabet, groups: set[int]) -> Iterator[dict[int, tuple[int, int]]]:
-        """Yield for each match the spans of the whole, as group 0, and of those `groups` that took part."""
+        """Yield the spans of each match by group number: group 0, and those of `groups` that took part."""
         assert self._structure is not None
         numbers = enumerate(self._structure.groups, 1)
         copies = [(0, 0), *((index, number) for index, number in numbers if number in groups)]
@@ -162,16 +163,16 @@ class Pattern:
 
     def _search_in_oxigraph(self, text: str) -> bool:
         if (has_match := oxigraph.search(*self._translation, text)) is None:
-            raise self._explain_refusal()
+            raise self._build_refusal_error()
         return has_match
 
-    def _explain_refusal(self) -> PatternError:
+    def _build_refusal_error(self) -> PatternError:
         for character_class in self._class_numbers:
             if len(character_class) > 1:
-                _list_nonmembers(character_class, 0)
+                _list_nonmembers(character_class, 0)  # raises a more specific error if the class is invalid
         return UnsupportedPatternError("it is too large for the word boundaries or the inline flags that it has")
 
-    def _get_alphabet(self, text: str, pause: Callable[[], None] = lambda: None) -> _Alphabet | None:
+    def _extend_alphabet(self, text: str, pause: Callable[[], None] = lambda: None) -> _Alphabet | None:
         """Return an alphabet with all characters of a text, or None if RE2 cannot match the text."""
         if self._structure is None:
             return None

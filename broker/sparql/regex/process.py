@@ -1,4 +1,4 @@
-"""A match in a process of its own, because neither RE2 nor Oxigraph can be interrupted."""
+"""Matching in a subprocess that can be killed, because neither RE2 nor Oxigraph can be interrupted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The structure of a pattern: its groups, alternatives and repeats in RE2's syntax, with a gap for each class."""
+"""The structure of a pattern: its groups, alternatives and repeats in RE2's syntax, with a gap for each class.
+
+A *gap* is a placeholder character, which `pattern` replaces with the symbols of a character class.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ class Fragment:
     Attributes:
         template: The part in RE2's syntax, with gaps.
         size: The number of its states, with all counted repeats written out.
-        width: At most so many of the states are active together, if the part is entered at only one place in a text.
+        width: The maximum number of states that are active at once, if the part starts at only one position in a text.
         length: The length of its matches, or None if that varies.
         is_anchored: Whether it matches only at the start of a text.
         groups: For each capturing group of the template, its number in the pattern. Numbers can repeat.
@@ -55,7 +58,7 @@ def build_structure(tokens: Sequence[Token], class_numbers: Sequence[int]) -> Fr
     Raises:
         UnsupportedPatternError: The pattern is too large.
     """
-    if not all(map(_is_in_re2, tokens)):
+    if not all(map(_is_supported_by_re2, tokens)):
         return None
     numbers = iter(class_numbers)
     stack = [_OpenGroup(None)]
@@ -85,7 +88,7 @@ def build_structure(tokens: Sequence[Token], class_numbers: Sequence[int]) -> Fr
     return _close_group(stack.pop())
 
 
-def _is_in_re2(token: Token) -> bool:
+def _is_supported_by_re2(token: Token) -> bool:
     return token.flags.isdisjoint("uR") and (token.kind is not Kind.ASSERTION or token.text in _RE2_ASSERTIONS)
 
 

@@ -1,7 +1,7 @@
 r"""The translation of a pattern from XPath's syntax into Rust's.
 
-What XPath defines has XPath's meaning, except for `\w`. Rust's additions, such as `\b`, `(?i)` and `[[:alpha:]]`, are
-accepted as well. The joined tokens have that meaning in Oxigraph if they are given the same flags as the original.
+Every construct that XPath defines keeps its meaning, except for `\w`. Rust's additions, such as `\b`, `(?i)` and
+`[[:alpha:]]`, are accepted as well. To match a pattern in Oxigraph, join its tokens and pass the original flags.
 """
 
 from __future__ import annotations
