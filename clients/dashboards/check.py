@@ -1,16 +1,16 @@
 """The check of a dashboard against `schema.json`, the description of its format.
 
-The page has the same check, with the same messages, in `dashboards/dashboard_check.js`. Both read the description.
+The web interface has the same check, with the same messages, in `dashboards/dashboard_check.js`. Both read the schema.
 Its `objects` give a rule for each key of a dashboard, a tile and so on, in the order in which the keys are written:
 
 - `type`: one of `types`, which say what a valid value is; `choice` with `values`; `integer` with `min` and `max`; or
   `list` with `max`. A `list` or an `object` names its kind of object in `of`.
 - `required`, `default`, and `nullable` if null stands for no value.
 
-An option is always stored as a text, because older pages read nothing else. A number is converted to one.
+An option is always stored as a text, because older web interfaces read nothing else. A number is converted to text.
 
-An *error* makes a dashboard unusable. A *warning* is a mistake that older pages accepted: an unknown key, or an option
-whose text is invalid. Such a dashboard must still open, so the check keeps these keys and texts as they are.
+An *error* makes a dashboard unusable. A *warning* is a mistake that older web interfaces accepted: an unknown key, or
+an option with invalid text. Such a dashboard must still open, so the check keeps these keys and texts as they are.
 """
 
 from __future__ import annotations
@@ -58,14 +58,14 @@ def check_dashboard(document: object) -> CheckResult:
         version = _quote(document["version"])
         return CheckResult(errors=[f"it has format version {version}, and this program reads version 1"])
     result = CheckResult()
-    result.dashboard = _Check(result).read_object("dashboard", document)
+    result.dashboard = _PartReader(result).read_object("dashboard", document)
     if result.dashboard.get("variables") == []:
         del result.dashboard["variables"]
     return result
 
 
 @dataclass(frozen=True, slots=True)
-class _Check:
+class _PartReader:
     """The reader of one part of a dashboard. It adds the part's problems to `result`, each starting with `subject`."""
 
     result: CheckResult
@@ -74,7 +74,7 @@ class _Check:
     def read_object(
         self, kind: str, members: Mapping[str, Any], prefix: str = "", defaults: Mapping[str, Any] | None = None
     ) -> dict[str, Any]:
-        """Return an object with its known keys in the order of the description, followed by its unknown keys."""
+        """Return an object with its known keys in the order of the schema, followed by its unknown keys."""
         rules = _OBJECTS[kind]
         given = {**(defaults or {}), **members}
         values = {}
@@ -115,11 +115,11 @@ class _Check:
     def _read_item(self, kind: str, items: list[Any], index: int) -> dict[str, Any] | None:
         item = items[index]
         title = f" ({_quote(item['title'])})" if isinstance(item, dict) and _is_text(item.get("title")) else ""
-        check = _Check(self.result, f"{kind} {index + 1}{title}: ")
+        reader = _PartReader(self.result, f"{kind} {index + 1}{title}: ")
         if not isinstance(item, dict):
-            self.result.errors.append(f"{check.subject}it must be an object")
+            self.result.errors.append(f"{reader.subject}it must be an object")
             return None
-        return check.read_tile(item, index) if kind == "tile" else check.read_variable(item, items[:index])
+        return reader.read_tile(item, index) if kind == "tile" else reader.read_variable(item, items[:index])
 
     def read_variable(self, item: dict[str, Any], earlier_items: list[Any]) -> dict[str, Any]:
         """Return a variable with its defaults."""
@@ -274,7 +274,7 @@ def _suggest_key(key: str, kind: str) -> str:
 
 
 def _count_typos(word: str, other: str) -> int:
-    """Return the Levenshtein distance of two words. The page could not reproduce the suggestions of `difflib`."""
+    """Return the Levenshtein distance of two words. Unlike `difflib`, this is easy to reproduce in JavaScript."""
     distances = list(range(len(other) + 1))
     for letter in word:
         row = [distances[0] + 1]

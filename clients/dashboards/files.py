@@ -1,4 +1,4 @@
-"""Dashboards as JSON, read and written as the page does in `dashboards/dashboard_format.js`."""
+"""Dashboards as JSON, read and written as the web interface does in `dashboards/dashboard_format.js`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def check_file(content: bytes) -> CheckResult:
 
 
 def format_file(dashboard: Dashboard) -> str:
-    """Return the text of a checked dashboard's file, which equals the page's export."""
+    """Return the text of a checked dashboard's file, exactly as the web interface exports it."""
     return f"{encode_json(dashboard, indent=2)}\n"
 
 

@@ -1,8 +1,8 @@
-"""The dashboards that a broker stores, in the triples that the page's `dashboards/broker_store.js` describes.
+"""The dashboards that a broker stores, in the triples that `dashboards/broker_store.js` describes.
 
-The page gives each version a random revision. The revision of a deployed version is a hash of its title and its
-definition instead. So a dashboard shows by itself whether it was edited after its deployment, and a script needs no
-state. As in the page, a write applies only to the revision that it is based on.
+The web interface gives each version a random revision. The revision of a version that is deployed from a file is a hash
+of its title and its definition instead. So the revision shows whether a dashboard was edited after its deployment, and
+a script needs no state. As in the web interface, a write applies only to the revision that it is based on.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class StoredDashboard:
 
     @property
     def is_deployed(self) -> bool:
-        """Whether this version comes from a file, and not from the page or another program."""
+        """Whether this version comes from a file, and not from the web interface or another program."""
         return not self.is_repeated and self.revision == _compute_revision(self.title, self.definition)
 
     def check(self) -> CheckResult:
@@ -70,7 +70,7 @@ class DashboardStore:
         self._client = client
 
     def fetch_all(self) -> dict[str, StoredDashboard]:
-        """Return the dashboards that the client may read, by their IDs, in the order of those."""
+        """Return the dashboards that the client may read, keyed and sorted by ID."""
         return self._fetch("")
 
     def replace(self, dashboard_id: str, old: StoredDashboard | None, new: StoredDashboard | None) -> bool:
@@ -88,7 +88,8 @@ class DashboardStore:
             condition = f"{subject} tw:revision ?revision FILTER(STR(?revision) = {Literal(old.revision)})"
         # Other triples about a dashboard, such as its owner, survive a deployment.
         properties = "FILTER(?property IN (tw:title, tw:revision, tw:definition))" if new else ""
-        # To a client that may write but not read, every ID seems free. That client does not see the probe either.
+        # To a client that may write but not read, every ID seems free. The WHERE clause therefore requires a temporary
+        # triple, which such a client cannot see either, so that the client overwrites nothing.
         probe = f"{subject} tw:probe true"
         self._client.update(f"""{_PROLOGUE}
             INSERT DATA {{ {_in_graph(probe)} }} ;
