@@ -38,7 +38,7 @@ def stations(folder: Path, http_port: int, feed_port: int) -> int:
     """
     _copy_missing_files(folder)
     _check_feed_url(folder / "broker.toml")
-    # The commands have their own sessions, so they would outlive a closed terminal.
+    # The subprocesses run in their own sessions, so they would outlive a closed terminal.
     signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     with serve_feed(folder / "stations.csv", feed_port) as feed_url:
         click.echo(f"{NOTICE}\nFeed: {feed_url}\n\n$ cd {shlex.quote(str(folder))}")
@@ -55,7 +55,7 @@ def _copy_missing_files(folder: Path) -> None:
 
 
 def _check_feed_url(settings_path: Path) -> None:
-    """Refuse settings that poll another feed, whose history must not get generated readings."""
+    """Refuse settings that poll another feed, so that generated readings never enter a history of real ones."""
     try:
         settings = tomllib.loads(settings_path.read_text(encoding="utf-8"))
     except tomllib.TOMLDecodeError as error:

@@ -66,7 +66,7 @@ def build_station_status(stations: list[Station], epoch_s: int) -> dict[str, obj
 
 
 def write_past_readings(stations: list[Station], folder: Path, now_s: int) -> None:
-    """Add a CSV file to `folder` with those readings of the last `PAST_S` seconds that follow its earlier files."""
+    """Write a CSV file with the readings of the last `PAST_S` seconds that are newer than the files in `folder`."""
     folder.mkdir(exist_ok=True)
     earlier_ends = [int(path.stem.removeprefix("generated-")) for path in folder.glob(f"generated-{'[0-9]' * 10}.csv")]
     end_s = now_s - now_s % PAST_INTERVAL_S
