@@ -56,7 +56,7 @@ class _Subscription:
 
 
 class ConstraintRunner:
-    """The subscriptions for the queries of one validator. Every outcome of the core must pass `take_messages`.
+    """The subscriptions for the queries of one validator. Pass every outcome of the core to `take_messages`.
 
     Args:
         core: The core that evaluates the queries.
@@ -186,7 +186,7 @@ class ConstraintRunner:
         return replace(outcome, subscriber_messages=messages, follow_up=follow_up)
 
     def _take(self, subscriber: SubscriberId, message: CoreOutputMessage | BrokerError) -> bool:
-        """Process a message if it is for one of the subscriptions, and return whether it is or was."""
+        """Process a message, and return whether it is for a current or former subscription of this runner."""
         subscription = self._by_subscriber.get(subscriber)
         if subscription is not None and subscription not in self._failed and self._results is not None:
             if isinstance(message, Notification):

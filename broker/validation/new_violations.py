@@ -95,7 +95,7 @@ def _describe_violations(
 
 
 def _find_places(quads: Iterable[Quad]) -> dict[BlankNode, frozenset[_Link]]:
-    """Return for each blank node of the data the links from which the shortest ways lead to it, if there are any."""
+    """Return for each blank node of the data the links that start the shortest paths to that node, if any."""
     children, level = _index_blank_nodes(quad for quad in quads if not is_derived_graph(quad.graph_name))
     places: dict[BlankNode, frozenset[_Link]] = {}
     while level:

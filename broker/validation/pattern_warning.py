@@ -19,7 +19,7 @@ log = logging.getLogger("triplewire.broker.validation")
 
 
 def warn_of_patterns_on_rewritten_literals(graph: ShapesGraph, shape_nodes: Iterable[Term]) -> None:
-    """Log the shapes that apply a pattern to such a datatype. Either of the two may be in a nested node shape."""
+    """Log the shapes that combine a pattern with a datatype that the store rewrites, also in nested node shapes."""
     descriptions = []
     for node in shape_nodes:
         own_patterns = graph.get_values(node, sh("pattern"))

@@ -17,13 +17,13 @@ from triplewire.broker.sparql.regex.syntax import PatternError
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
 
 _STEP_S = 5e-6
-# The longest worst case that is not measured, that may run on the event loop, that is counted only afterwards, and
-# that may run in this process.
+# Limits on the worst-case time of a match. Above them, in order, the match is timed, leaves the event loop, is counted
+# before it starts, and runs in a subprocess.
 _MAX_UNMEASURED_S, _MAX_EVENT_LOOP_S, _MAX_UNANNOUNCED_S, _MAX_UNINTERRUPTIBLE_S = 50e-6, 0.001, 0.05, 0.5
 
 
 class PatternMatcher:
-    """The matches of one validation. `count_steps` is told of the work, and may raise to move or to end it."""
+    """The matcher for one validation. It reports its work to `count_steps`, which may raise to move or end the work."""
 
     def __init__(self, count_steps: Callable[[int], None]) -> None:
         self._count_steps = count_steps

@@ -130,7 +130,7 @@ class QueryReader:
         self._target_patterns.pop(shape, None)
 
     def record_nested_uses(self, shapes: Sequence[Shape]) -> None:
-        """Record each SPARQL constraint of a shape about which another constraint asks whether a node conforms."""
+        """Record as unsupported each SPARQL constraint that is used under `sh:node` or a logical constraint."""
         constraints = (constraint for shape in shapes for constraint in shape.constraints)
         conditions = [constraint.condition for constraint in constraints if constraint.property_shape is None]
         operands = [shape for each in conditions for shape in (*each.required_shapes, *each.negated_shapes)]

@@ -53,7 +53,7 @@ class QueryResults:
 
     Attributes:
         result_count: The number of stored results that come from queries. At most `max_results` are added.
-        problems: A description of each evaluation that has one. It is replaced, never changed, for other threads.
+        problems: A description of each evaluation's problem. Other threads read this, so it is replaced, not mutated.
         is_pending: Whether some report is behind the data, as of the last delta.
         is_open: Whether `close` is still to be called.
     """
@@ -126,7 +126,7 @@ class QueryResults:
             self._unsettled[evaluation] = None
 
     def receive(self, evaluation: Evaluation, delta: BindingsDelta) -> None:
-        """Take all solutions of an evaluation that is not loaded, or a change of those of one that is."""
+        """Accept the initial solutions of an evaluation, or a change of its solutions if it is already loaded."""
         nodes = evaluation.apply(delta)
         for dependent in self._list_dependents(evaluation):
             self._mark_changed(dependent, nodes if dependent is evaluation else nodes & dependent.rows_by_focus.keys())
@@ -162,7 +162,7 @@ class QueryResults:
             self._unchecked_writes.append(delta)
 
     def _trace_writes(self) -> None:
-        """Mark the nodes whose Core constraints, or whose being the own target of a graph, the writes can affect."""
+        """Mark the nodes for which the writes can change the Core results, or which graph has them as own targets."""
         undoing, large_graphs = _build_undoing_changes(self._unchecked_writes, self._evaluations)
         self._unchecked_writes = []
         for source in self._evaluations if _DEFAULT_GRAPH in undoing else self._evaluations.keys() & undoing.keys():
@@ -211,7 +211,7 @@ class QueryResults:
     def build_delta(
         self, outdated: Iterable[Evaluation], on_error: Callable[[Evaluation, BrokerError], None]
     ) -> QuadDelta:
-        """Return the next change of the reports. It is empty if they need none, but can also be so before the last.
+        """Return the next change of the reports. An empty change does not imply that all work is done.
 
         Args:
             outdated: The evaluations whose solutions are older than the dataset.
