@@ -24,12 +24,13 @@ if TYPE_CHECKING:
     from .shared_writes import ElectedWriterRouter
 
 SUBPATH = "/posts"
-# Keeps the keys that brokers make from displacing those of a sender. No client can register a name with this space.
+# Idempotency keys that a broker generates have a separate owner, so that they do not evict the keys of a sender.
+# No client can register a name with a no-break space.
 _OWNER_OF_GENERATED_KEYS = "posts\N{NO-BREAK SPACE}"
 
 
 class PostRouter:
-    """The deliverer of posts to their inputs, and the HTTP handler for the posts that other brokers forward.
+    """The router of posts to their inputs, and the HTTP handler for the posts that other brokers forward.
 
     A follower passes its `leader`, and a broker on Kafka passes `writer`.
     """

@@ -29,7 +29,7 @@ class StoreOverlay:
     The methods raise `NeedsGeneralPlannerError` for a graph that `rights` do not permit, and after `max_steps`.
 
     Args:
-        store: The store, for which `in` may be false of inferred quads.
+        store: The store. `quad in store` may be false for an inferred quad.
         rights: The client's rights.
         max_steps: The budget. A step is a lookup, a quad that is read or built, or an evaluated expression.
         is_read_after_writes: Whether `find_quads` can be called after `insert`, which then maintains an index.

@@ -53,7 +53,7 @@ _STRING = "|".join(
 )
 _LANGUAGE = r"[A-Za-z]++(?>-[A-Za-z0-9]++)*+"
 _IRI = r'<[^<>"{}|^`\\\x00-\x20]*+>'  # without escapes
-# Whole words without any of the characters of which every term has one. Most text is skipped this way.
+# Every term contains one of the excluded characters, so whole words without them are skipped. That covers most text.
 _PLAIN_WORDS = r"""[^"'<#:0-9fuU]*[ \t\r\n(){}\[\],;]"""
 _OTHER_TEXT = rf"(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{_IRI})<(?=[ \t\r\n=?])"
 _TEXT_AND_TERM_PATTERN = re.compile(
@@ -149,7 +149,7 @@ class TermCache(dict[str, Parameter]):
         if ":" not in text:
             return None if text == "UNDEF" else Literal(text == "true")
         iri = self._prologue.expand_prefixed_name(text)
-        if iri is None or text[:4].upper() == "LOAD":  # which the check of hosts may take for the keyword
+        if iri is None or text[:4].upper() == "LOAD":  # the check of hosts may mistake this prefix for the keyword
             raise ValueError(text)
         return parse_constant(iri)
 
@@ -205,7 +205,7 @@ def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
 def _find_layouts(skeleton: str) -> list[_OperationLayout]:
     """Divide the text of a request, with a NUL for each term and without its prologue, into operations."""
     skeleton = _COMMENT_PATTERN.sub(" ", skeleton)
-    # An escape in a prefixed name can hide a quote or a `#`. The other two may belong to the literal before them.
+    # An escape in a prefixed name can hide a quote or a `#`. A `^` or `@` may belong to the literal before it.
     if "\\" in skeleton or "^" in skeleton or "@" in skeleton:
         raise ValueError("a term was not recognized as a whole")
     *pieces, rest = _OPERATION_END_PATTERN.split(skeleton)

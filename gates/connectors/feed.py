@@ -140,7 +140,7 @@ class FeedInput(InputConnector):
         self.retrier.is_ready = self._message_source.is_settled
         self._refusals.reports_last_refusal = True
         self._next_converter = self._message_converter
-        self._applied_delivery_id = ""  # spares the store a repetition, which a remote one would not recognize
+        self._applied_delivery_id = ""  # avoids repeating an update, which a remote store would apply again
 
     def reconfigure(self, config: InputConfig, message_converter: MessageToUpdateConverter) -> None:
         """Use new settings, and fetch the document again. A document that is in progress keeps its converter."""

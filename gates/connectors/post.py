@@ -33,7 +33,7 @@ class PostOutcome(NamedTuple):
 
 
 def read_secret_hash(path: str, config: InputConfig) -> bytes:
-    """Return the hash of the bearer token in the file `config.secret`. Raise `ConfigError` if it has no good one."""
+    """Return the hash of the bearer token in the file `config.secret`. Raise `ConfigError` if the token is invalid."""
     secret = read_password(path, config) or ""
     try:
         is_valid = len(secret) >= _MIN_SECRET_CHARACTERS and parse_bearer_token(f"Bearer {secret}") == secret

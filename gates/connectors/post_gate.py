@@ -17,7 +17,7 @@ from .connectors import Connectors
 from .post import Post, PostOutcome
 
 METHODS = ("POST", "OPTIONS")
-_SENDER_PREFIX = "input\N{NO-BREAK SPACE}"  # no client can register a name with this space
+_SENDER_PREFIX = "input\N{NO-BREAK SPACE}"  # no client can register a name with a no-break space
 
 
 class PostGate:

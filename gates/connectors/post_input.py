@@ -2,8 +2,8 @@
 
 The sender learns the outcome, so the input never retries an update itself. A refused message is set aside nevertheless,
 because most senders do not repeat it. It is stored with its idempotency key, so it is applied once even if the sender
-repeats it and the operator retries it too. The store gets a hash of the key. Keys therefore have no order, which a
-message that waits among the set-aside ones could not keep.
+repeats it and the operator retries it too. The store gets a hash of the key. Keys therefore have no order, because a
+set-aside message is applied late and would break that order.
 
 The operator's retry has the rights to all graphs. So a message is not set aside if its sender lacks some of them.
 """
@@ -110,7 +110,7 @@ class PostInput(InputConnector):
         return outcome
 
     def _derive_keys(self, post: Post) -> tuple[str, str]:
-        """Return the hash of a post's idempotency key, and the same with its sender and the hash of its body."""
+        """Return the hash of a post's idempotency key, and a key that combines this hash, the sender and the body."""
         state_name = self._config.state_name or post.input_name
         key = compute_request_fingerprint(("post", state_name, post.sender, post.idempotency_key))
         return key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,)))

@@ -1,6 +1,6 @@
 """The building of a query's reachabilities (see `rooted_paths`) while the query is loaded.
 
-A write would otherwise have to build them, and in a large network that takes longer than a write may. The query would
+A write would otherwise have to build them, and in a large network that exceeds a write's time limit. The query would
 move to the background, and start without its reachabilities again when it returns.
 """
 

@@ -45,7 +45,7 @@ TRANSLATION_FUNCTION = NamedNode("urn:x-triplewire:regex-translation")
 _XSD_STRING = NamedNode(f"{XSD}string")
 _NO_FLAGS = Constant(TermKind.STRING, '""')
 _SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
-# Without counted repeats, Oxigraph is certain to accept so many tokens, and so many classes among them.
+# Without counted repeats, Oxigraph always accepts a pattern with up to this many tokens and character classes.
 _MAX_UNCHECKED_TOKENS, _MAX_UNCHECKED_CLASSES = 300, 8
 _USES_BEFORE_COMPILING = 8
 
@@ -199,7 +199,8 @@ def translate_rare_pattern(expression: Literal, flags: Literal) -> Literal | Non
     return _translate_small_pattern(*key)
 
 
-@lru_cache(maxsize=MAX_CACHED_PATTERNS)  # so patterns that would displace each other there are never compiled
+# This cache has the size of the cache of compiled patterns, so patterns that would thrash that one are never compiled.
+@lru_cache(maxsize=MAX_CACHED_PATTERNS)
 def _get_use_counter(_expression: str, _flags: str) -> Iterator[int]:
     return count()
 

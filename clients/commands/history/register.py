@@ -31,7 +31,7 @@ def is_spark_option_given() -> bool:
 
 @dataclass(frozen=True, slots=True)
 class RegisterDestination:
-    """The running broker in which a register is replaced. `force` skips the checks against its present things."""
+    """The running broker in which a register is replaced. `force` skips the comparison with the stored register."""
 
     broker: LoadDestination
     mapping: MappingPlan

@@ -98,7 +98,7 @@ def _list_label_words(path: JsonPathSteps, index_names: Sequence[str]) -> list[s
     first = path[0]
     if isinstance(first, int):
         first = index_names[first] if first < len(index_names) else f"element {first}"
-    elif re.fullmatch(r"__index_level_\d+__", str(first)):  # pandas writes the unnamed index of a DataFrame so.
+    elif re.fullmatch(r"__index_level_\d+__", str(first)):  # the column that pandas writes for an unnamed index
         first = "index"
     *parents, name = map(str, (first, *path[1:]))
     words = [parent for parent in parents if parent not in _WRAPPER_NAMES]

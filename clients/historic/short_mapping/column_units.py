@@ -88,7 +88,7 @@ def _find_unit_in_status_column(sheet: CsvSample, index: int) -> str:
 
 
 def _has_qualifier_in_place_of_unit(sheet: CsvSample, name: str) -> bool:
-    """Return whether the brackets in a name tell columns apart: beside `T (max)`, `T (min)` is not in minutes."""
+    """Return whether the brackets in a name distinguish columns: beside `T (max)`, `T (min)` is not in minutes."""
     label, symbol = _split_name_and_unit(name)
     symbols = {
         other for other_label, other in map(_split_name_and_unit, sheet.column_names) if other_label == label and other

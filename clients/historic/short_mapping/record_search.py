@@ -39,7 +39,7 @@ class RecordList:
 
     Attributes:
         obstacle: Why no mapping can read these records, or an empty string.
-        lost_names: What tells groups of records apart and is out of a mapping's reach, or an empty string.
+        lost_names: A description of the names that group the records but that no mapping can read, or an empty string.
         remark: Which other records or times the document has, or an empty string.
         index_names: The names that the document gives to the elements, if the records are arrays.
     """

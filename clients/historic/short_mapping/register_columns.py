@@ -49,7 +49,7 @@ _AXIS_BY_COORDINATE: Final[dict[ColumnRole, str]] = {"longitude": "x", "latitude
 _TIME_HEADER_REGEX: Final = re.compile(
     r"(?:.* )?(?:t|ts|date|day|hour|month|year|when|period|datum|zeit\w*|\w*time|timestamp|epoch|at)(?: .*)?"
 )
-# Such a date is a fact about a thing. `created` and `updated` are missing, because many services give readings these.
+# Such a date is a fact about a thing. `created` and `updated` are left out, because readings often have them too.
 _LIFE_DATE_HEADER_REGEX: Final = re.compile(
     r"instal|commission|built|construct|manufactur|purchas|open|clos|found|establish|since|until|expir|calibrat|inspect"
     r"|servic|mainten|warrant|inbetrieb|einbau|baujahr|er\u00f6ffn"
@@ -212,7 +212,7 @@ def _detect_label(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
 
 
 def _detect_place(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
-    """Return the columns of the position or the shape with their roles, and those that only seem to be with a doubt."""
+    """Return the columns of the position or the shape with their roles. An uncertain column has a `doubt`."""
     geometries = [replace(column, role="geometry") for column in columns if has_geometries(column.values)][:1]
     coordinates = {
         role: column

@@ -106,7 +106,7 @@ UNIT_IRI_BY_SYMBOL: dict[str, str] = {
 ASCII_BY_FULL_WIDTH_CHARACTER: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)} | str.maketrans(
     "\u3010\u3011\u3014\u3015", "[][]"
 )
-# Where only the case tells milli from mega, as in `mw` or `MS`, the symbol stays unknown.
+# Where only the case distinguishes milli from mega, as in `mw` or `MS`, the symbol stays unknown.
 _SYMBOL_BY_LOWERCASE: Final = {
     symbol.lower(): symbol
     for symbol in reversed(UNIT_IRI_BY_SYMBOL)
