@@ -3,7 +3,7 @@
 // Places are first grouped by position alone, so that changing values do not shuffle the markers. Then each urgent
 // place gets a marker at its own position, unless it can join another urgent place, and takes in the groups that this
 // marker would touch. So no marker covers another, and an urgent place is always next to a marker that shows it.
-// Libraries such as Supercluster put markers at centroids, where they can overlap, and know no urgent places.
+// Libraries such as Supercluster put markers at centroids, where they can overlap, and cannot prioritize places.
 
 const MAX_ROWS_OF_CELLS = 2 ** 26;
 

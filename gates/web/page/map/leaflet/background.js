@@ -1,5 +1,5 @@
-// What lies behind the places on the Earth: the tiles of the server that the broker's settings name, or else the
-// coastlines, which are a file of the page.
+// The background of a geographic map: tiles from the server in the broker's settings, or else the coastlines that are
+// bundled with the page.
 
 import { mapSettings } from "../../api/settings.js";
 import { onThemeChange } from "../../charts/colors.js";
@@ -38,7 +38,7 @@ export class Background {
   addTiles() {
     const { tileUrl: lightUrl, darkTileUrl: darkUrl, maxZoom: maxNativeZoom } = mapSettings;
     const chooseUrl = () => (isDarkTheme() && darkUrl) || lightUrl;
-    // The page sends no Referer, but OpenStreetMap requires one. The origin has neither a token nor a dashboard's link.
+    // The page sends no Referer, but OpenStreetMap requires one. The origin reveals no token or dashboard link.
     const options = { referrerPolicy: "strict-origin", maxNativeZoom, maxZoom: this.map.getMaxZoom() };
     this.tiles = new TileLayer(chooseUrl(), options).addTo(this.map);
     this.tiles.on("tileerror tileunload", ({ type, tile }) => {

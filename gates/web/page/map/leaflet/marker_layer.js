@@ -1,4 +1,4 @@
-// The markers in a map's view. They are buttons that share one stop of the Tab key: the arrow keys move among them.
+// The markers in a map's view. They are buttons that share one tab stop: the arrow keys move among them.
 
 import { LabelPlacer, MAX_LABEL_LENGTH } from "../../charts/label_placer.js";
 import { patchChildren } from "../../charts/patch.js";

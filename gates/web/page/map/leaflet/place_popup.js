@@ -54,7 +54,7 @@ export class PlacePopup {
   /** Show some of the places that `update` got. Closing the popup returns the focus to `opener`. */
   open(places, position, opener = null) {
     this.opener = opener;
-    // A resource is followed when it moves. Rows that no resource tells apart from others are known by their position.
+    // Identify rows by their resource, so that the popup follows it. If that is ambiguous, add their position.
     const variable = this.marks.columns.keys.find(name => places.every(({ row }) => row[name]?.type === "uri"));
     const byResource = ({ row }) => plainValue(row[variable]);
     const byPosition = place => `${byResource(place)} ${place.position}`;
