@@ -5,9 +5,9 @@ pattern distinguishes only a few kinds of characters: for `^\w{1,64}$`, those in
 a *symbol*, a text is rewritten character by character into symbols, and RE2 sees only `^[a]{1,64}$`. Each symbol has
 the same position as its character in the text.
 
-Oxigraph decides which characters a class contains. So classes, case folding and the version of Unicode are the same here as
-in the patterns that Oxigraph matches itself. Characters are classified when they first occur, and RE2 compiles the
-pattern again only if one is of a new kind.
+Oxigraph decides which characters a class contains. So classes, case folding and the version of Unicode are the same
+here as in the patterns that Oxigraph matches itself. Characters are classified when they first occur, and RE2 compiles
+the pattern again only if one is of a new kind.
 
 RE2's `\b` and `(?m:^)` look at the symbols. So a line feed is its own symbol, and in a pattern with `\b`, the symbols
 of word characters are ASCII word characters. Oxigraph matches the few patterns that RE2 cannot express, such as `\<`.

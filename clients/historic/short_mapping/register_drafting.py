@@ -47,7 +47,7 @@ _SENSOR_PREFIX: Final = "sensor"
 
 @dataclass(frozen=True, slots=True)
 class RegisterDraft:
-    """A drafted register as TOML text, with its choices. The fields are named as in `DraftCorrections`."""
+    """A drafted register as TOML text, with its choices, which are named as in `DraftCorrections`."""
 
     text: str
     columns: tuple[RegisterColumn, ...]
