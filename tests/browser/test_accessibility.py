@@ -85,7 +85,11 @@ def tour_results(page, broker):
     click_button(page, "Hide editor")
     for view in ("Chart", "Number", "Map"):
         select_view(page, view)
-        expect(page.locator(f"{PANEL} .visualization")).to_contain_text("Room 101")
+        drawing = page.locator(f"{PANEL} .visualization")
+        if view == "Map":  # a narrow map has no room for labels
+            expect(drawing.locator(".marker > .mark").first).to_be_visible()
+        else:
+            expect(drawing).to_contain_text("Room 101")
         yield view.lower()
     run_query(page, f"{PREFIXES}CONSTRUCT WHERE {{ ?room brick:isPartOf hq:floor-1 }}")
     select_view(page, "Graph")

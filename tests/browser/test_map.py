@@ -37,7 +37,7 @@ CITIES_QUERY = f"""SELECT * {{ VALUES (?thing ?where ?value) {{
     (<urn:nowhere> {wkt("POINT(400 95)")} 1) }} }}"""
 SENSORS_QUERY = f"""{ALL_PREFIXES}SELECT ?sensor ?value ?unit ?lat ?long {{
   ?sensor hq:value ?value ; brick:hasUnit ?unit ; brick:isPointOf [ wgs:lat ?lat ; wgs:long ?long ] }}"""
-COUNT_IN_MARKER = re.compile(r"▼\N{MULTIPLICATION SIGN}(\d+)")
+COUNT_IN_MARKER = re.compile(r"▼(\d+) of \d+")
 
 
 def show_map(page, sparql):
@@ -65,6 +65,9 @@ def test_places_below_the_limit_stay_visible_and_a_change_keeps_view_and_popup(b
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY, warnBelow="1")) as page:
         expect(page.locator(".map-legend")).to_contain_text("17 places")
         assert count_places_below_limit(page) == 17
+        groups = page.locator(".marker > .low.stacked").all_text_contents()
+        assert groups
+        assert all(map(COUNT_IN_MARKER.fullmatch, groups))
         page.locator(".earth").press("+")
         station = marker(page, re.compile(r"^Station \d+, 0, [^,]*$")).first
         station.click()
@@ -211,7 +214,7 @@ def test_map_works_by_keyboard_and_passes_the_audit(browser, broker, axe):
 
         container.press("ArrowLeft")
         expect(page.locator(".viewport.zoomed")).to_be_visible()
-        marker(page, re.compile(r"^\d+ places, \d+ below")).first.press("Space")
+        marker(page, re.compile(r"^\d+ of \d+ places below")).first.press("Space")
         expect(popup(page).locator("dd").first).to_have_text("0")
         audit_on_desktop_and_phone(page, axe, "map-popup")
         ruler = page.locator(".map-ruler").inner_text()
@@ -257,6 +260,7 @@ def test_floor_plan_is_labeled_and_colored_by_the_limits_from_the_editor(browser
         for name in ROOMS:
             expect(page.locator(".label", has_text=name)).to_be_visible()
         expect(markers(page).filter(has_text="▲")).to_have_text("▲1,240")
+        expect(page.locator(".map-legend .ramp + span")).to_have_text("1,000")
         (room,) = read_boxes(page.locator(".area.high"))
         assert room["width"] / room["height"] == pytest.approx(9 / 7, rel=0.03)
         assert marker(page, "Library").bounding_box()["y"] < marker(page, "Reception").bounding_box()["y"]

@@ -58,7 +58,8 @@ def test_default_page_loads_leaflet_on_demand_and_nothing_from_elsewhere(browser
         names = page.evaluate("performance.getEntriesByType('resource').map(({ name }) => name)")
         assert not [name for name in names if "leaflet" in name and name.endswith(".js")]
         page.goto(f"{broker.http}/#{route}")
-        expect(page.locator(".map-notice")).to_contain_text("map.tile_url")
+        page.get_by_role("button", name="Add streets").click()
+        expect(page.get_by_role("dialog")).to_contain_text("map.tile_url")
     assert tiles.requests == []
 
 
@@ -85,7 +86,7 @@ def test_failing_tile_server_is_reported_and_retried(browser, tiled_broker, tile
     with open_page(browser, tiled_broker.http, "query", expected=["Failed to load resource"]) as page:
         page.clock.install()
         page.goto(f"{tiled_broker.http}/#{route}")
-        expect(page.locator(".map-notice.failed")).to_be_visible()
+        expect(page.locator(".map-notice")).to_be_visible()
         markers(page).first.click()
         expect(page.get_by_role("dialog")).to_be_visible()
         page.keyboard.press("Escape")

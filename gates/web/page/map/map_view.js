@@ -4,12 +4,16 @@ import { findPositionColumns } from "../charts/coordinates.js";
 import { DrawingView, variableChoices } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { shortenText } from "../charts/text.js";
-import { el, pluralize } from "../ui/dom.js";
+import { showDialog } from "../ui/dialog.js";
+import { button, el, pluralize } from "../ui/dom.js";
 import { Marks } from "./marks.js";
 import { COORDINATE_CHOICES, PlaceReader } from "./place_reader.js";
 
 const MAX_LISTED_PROBLEMS = 4;
 const MAX_EXAMPLE_LENGTH = 40;
+const STREETS_HELP =
+  "By default, this page loads nothing from other servers. To show streets, the broker's operator names a server of " +
+  "map tiles in the setting map.tile_url. The manual's page “Maps” has an example for OpenStreetMap.";
 
 export class MapView extends DrawingView {
   constructor(label, settings) {
@@ -17,13 +21,14 @@ export class MapView extends DrawingView {
     this.reader = new PlaceReader();
     this.map = null;
     this.hasShownCounts = false;
+    this.hasBeenBlank = false;
     this.frame = el("div", { class: "map-frame" });
     this.legend = el("div", { class: "map-legend" });
     this.body.classList.add("map-view");
     this.body.append(this.frame, this.legend);
     import("./leaflet/place_map.js").then(
       ({ PlaceMap }) => {
-        this.createMap = isPlan => new PlaceMap(this.label, isPlan, () => this.explainCounts());
+        this.createMap = isPlan => new PlaceMap(this.label, isPlan, drawing => this.extendLegend(drawing));
         this.redraw();
       },
       () => this.showNotes("The map could not be loaded. Reload the page."),
@@ -43,7 +48,8 @@ export class MapView extends DrawingView {
       ["coordinates", "Coordinates", isUnambiguous && !this.options.coordinates ? [] : COORDINATE_CHOICES],
     );
     this.showNotes(describeProblems(problems, marks), marks.hasOtherUnits && "Values in other units have no color.");
-    patchChildren(this.legend, marks.renderLegend(this.hasShownCounts));
+    if (isPlan) this.hasBeenBlank = false;
+    this.showLegend(marks);
     if (this.map?.isPlan !== isPlan) {
       this.map?.destroy();
       this.map = this.createMap(isPlan);
@@ -52,10 +58,19 @@ export class MapView extends DrawingView {
     this.map.show(places, marks);
   }
 
-  /** Add counts to the legend. They stay, because a legend that changed with the zoom would resize the map each time. */
-  explainCounts() {
-    if (!this.hasShownCounts) patchChildren(this.legend, this.map.marks.renderLegend(true));
-    this.hasShownCounts = true;
+  showLegend(marks) {
+    const entries = marks.renderLegend(this.hasShownCounts);
+    const showHelp = () => showDialog("Add streets", el("p", {}, STREETS_HELP));
+    if (this.hasBeenBlank) entries.push(button("Add streets", showHelp, { class: "add-streets" }));
+    patchChildren(this.legend, entries);
+  }
+
+  /** Add entries to the legend. They stay, because a legend that changed with the zoom would resize the map each time. */
+  extendLegend({ showsCounts, isBlank }) {
+    const hasNewEntry = (showsCounts && !this.hasShownCounts) || (isBlank && !this.hasBeenBlank);
+    this.hasShownCounts ||= showsCounts;
+    this.hasBeenBlank ||= isBlank;
+    if (hasNewEntry) this.showLegend(this.map.marks);
   }
 
   destroy() {

@@ -1,4 +1,4 @@
-// What markers, shapes and the legend say about places. A marker has one number: a value, or a count after "×".
+// What markers, shapes and the legend say about places. A marker shows a value, or counts places.
 
 import { classifyColumns } from "../charts/columns.js";
 import { nameRows } from "../charts/row_names.js";
@@ -6,7 +6,6 @@ import { ValueFormat } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { plainValue, termToNumber } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
 
 const MAX_UNIT_CHOICES = 50;
 const MAX_MARKER_CHARACTERS = 6;
@@ -35,9 +34,12 @@ export class Marks {
     if (chosenId || unitIds.length > 1 || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: "" };
     this.coloredPlaces = placesByUnit.get(chosenId ?? unitIds[0] ?? "") ?? [];
     this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {});
-    const [min, max] = (this.extent = findExtent(this.coloredPlaces.map(({ value }) => value)));
+    this.extent = findExtent(this.coloredPlaces.map(({ value }) => value));
+    // The scale of colors ends at the limits, because values beyond them have the color of their limit.
+    const clamp = value => this.format.findExceededLimit(value)?.value ?? value;
+    const [min, max] = (this.scale = this.extent.map(clamp));
     for (const place of this.coloredPlaces) {
-      place.level = max > min ? (place.value / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
+      place.level = max > min ? (clamp(place.value) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
       place.limit = this.format.findExceededLimit(place.value);
     }
   }
@@ -69,45 +71,48 @@ export class Marks {
     return shortText.length <= MAX_MARKER_CHARACTERS ? shortText : value.toExponential(0);
   }
 
-  /** Return the text of a marker for a result of `summarize`. */
-  formatMarker({ subject, count }) {
-    if (!subject) return `×${SHORT.format(count)}`;
-    return subject.level === undefined ? "" : this.formatShortly(subject.value);
+  /** Return the one or two lines of a marker's text. The second argument is the result of `summarize`. */
+  formatMarker(places, { subject, count, limits }) {
+    if (limits.length > 0 && places.length > 1) return [SHORT.format(count), ` of ${SHORT.format(places.length)}`];
+    if (!subject) return [`×${SHORT.format(count)}`];
+    return [subject.level === undefined ? "" : this.formatShortly(subject.value)];
   }
 
   /** Describe places in words, for a tooltip and for screen readers. `name` is that of their subject. */
-  describe(places, { subject, limits }, name) {
-    if (!subject) {
-      const countBeyond = limit => places.filter(place => place.limit === limit).length;
-      const counts = limits.map(limit => `${formatNumber(countBeyond(limit))} ${describeLimit(limit)}`);
-      return [pluralize(places.length, "place"), ...counts].join(", ");
-    }
-    const others = places.length > 1 && `and ${pluralize(places.length - 1, "more place")}`;
+  describe(places, { subject, count, limits }, name) {
+    // The description must contain the marker's text, for those who operate the page by voice (WCAG 2.2, 2.5.3).
+    const share = limits.length > 0 && `${this.formatMarker(places, { subject, count, limits }).join("")} places`;
+    if (!subject)
+      return share ? `${share} ${limits.map(describeLimit).join(" or ")}` : pluralize(places.length, "place");
+    const others = places.length > 1 && (share || `and ${pluralize(places.length - 1, "more place")}`);
     const parts = [name, this.formatQuantity(subject), ...limits.map(describeLimit), others];
     return parts.filter(Boolean).join(", ") || "1 place";
   }
 
   /** Render the entries of the legend. */
   renderLegend(explainsCounts) {
-    const { format, coloredPlaces, extent } = this;
+    const { format, coloredPlaces, scale } = this;
     const entry = (...children) => el("span", { class: "entry" }, ...children);
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
     const limits = coloredPlaces.length ? format.limits : [];
     return [
-      coloredPlaces.length > 0 &&
+      coloredPlaces.some(({ limit }) => !limit) &&
         entry(
           el("span", { class: "name" }, this.variable),
-          el("span", {}, format.formatNumber(extent[0])),
+          el("span", {}, format.formatNumber(scale[0])),
           el("span", { class: "ramp" }),
-          el("span", {}, format.appendUnit(format.formatNumber(extent[1]))),
+          el("span", {}, format.appendUnit(format.formatNumber(scale[1]))),
         ),
       ...limits.map(limit =>
         entry(
           sample(limit.id, limit.sign),
-          `${limit.text}: ${pluralize(coloredPlaces.filter(place => place.limit === limit).length, "place")}`,
+          `${pluralize(coloredPlaces.filter(place => place.limit === limit).length, "place")} ${describeLimit(limit)}`,
         ),
       ),
-      explainsCounts && entry(sample("several", "×2"), "Number of places"),
+      explainsCounts &&
+        (coloredPlaces.length
+          ? entry(sample("several stacked colored", "×2"), "Group, colored by its mean")
+          : entry(sample("several stacked", "×2"), "Group of places")),
     ].filter(Boolean);
   }
 }

@@ -9,7 +9,6 @@ import { Polygon, SVG, TileLayer } from "../../vendor/leaflet.js";
 const MAX_COASTLINE_ZOOM = 8; // beyond this, the coarse coastlines would put harbors into the sea
 const [COUNTRY_ZOOM, STREET_ZOOM] = [4, 15];
 const RETRY_INTERVAL_MS = 60_000;
-const NO_TILES_HINT = "Streets need the setting map.tile_url";
 const FAILURE_NOTICE = "The background could not be loaded";
 
 function isDarkTheme() {
@@ -61,8 +60,8 @@ export class Background {
     if (this.isDestroyed) return;
     const hasFailed = this.failedTiles.size > 0;
     const hasCoastlines = (!this.tiles || hasFailed) && this.map.getZoom() <= MAX_COASTLINE_ZOOM;
-    setText(this.notice, hasFailed ? FAILURE_NOTICE : this.tiles || hasCoastlines ? "" : NO_TILES_HINT);
-    this.notice.classList.toggle("failed", hasFailed);
+    this.isBlank = !this.tiles && !hasCoastlines;
+    setText(this.notice, hasFailed ? FAILURE_NOTICE : "");
     this.map.getPane("land").hidden = !hasCoastlines;
     if (hasCoastlines) this.landLoading ??= this.addLand();
   }

@@ -10,7 +10,7 @@ import { findVerticalStretch } from "../geometry.js";
 import { paint, summarize } from "../marks.js";
 
 // Sizes in pixels, as in map.css.
-const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 8, 3];
+const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 10, 3];
 const MAX_DENSE_PLACES = 500; // with more places in view, markers keep twice the distance, which bounds their number
 const MAX_LABELED_MARKERS = 150;
 const MIN_HEIGHT_FOR_LABEL = 56; // of a polygon, for a label below its marker
@@ -54,8 +54,8 @@ export class MarkerLayer {
     });
     for (const cluster of clusters) {
       cluster.signs = cluster.summary.limits.map(({ sign }) => sign).join("");
-      cluster.text = marks.formatMarker(cluster.summary);
-      const width = measureMarker(cluster.signs.length + cluster.text.length);
+      [cluster.text, cluster.total = ""] = marks.formatMarker(cluster.places, cluster.summary);
+      const width = measureMarker(Math.max(cluster.signs.length + cluster.text.length, cluster.total.length - 2));
       cluster.box = [...toPixel(cluster.seed), width, MARKER_HEIGHT];
     }
     if (clusters.length <= MAX_LABELED_MARKERS) {
@@ -126,7 +126,7 @@ export class MarkerLayer {
 function findSpacing(places, marks) {
   const values = marks.coloredPlaces.length ? marks.extent : [];
   const signCount = marks.format.limits.length;
-  // A count with two digits fits the smallest marker, unless it follows a sign.
+  // A count with two digits fits the smallest marker. A marker with a sign needs room for a total, such as "of 266".
   const characters = Math.max(signCount ? 3 : 2, ...values.map(value => marks.formatShortly(value).length));
   const factor = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES ? 2 : 1;
   return [factor * (measureMarker(characters + signCount) + GAP), factor * (MARKER_HEIGHT + GAP)];
@@ -155,13 +155,21 @@ function placeLabels(clusters, viewport) {
   });
 }
 
-function drawMarker({ button, label: labelElement }, { places, summary, signs, text, label }, description) {
+function drawMarker({ button, label: labelElement }, cluster, description) {
+  const { places, summary, signs, text, total, label } = cluster;
   paint(button, summary);
   button.classList.toggle("several", !summary.subject);
-  button.classList.toggle("stacked", places.length > summary.count);
+  button.classList.toggle("stacked", places.length > 1);
+  button.classList.toggle(
+    "of-area",
+    places.every(({ shape }) => shape.polygons.length > 0 && shape.points.length === 0),
+  );
   if (button.title !== description) button.title = button.ariaLabel = description;
   const sign = signs && el("span", { class: "sign" }, signs);
-  if (button.textContent !== signs + text) patchChildren(button, [sign, text && new Text(text)].filter(Boolean));
+  if (button.textContent !== signs + text + total) {
+    const secondLine = total && el("span", { class: "total" }, total);
+    patchChildren(button, [sign, text && new Text(text), secondLine].filter(Boolean));
+  }
   if (labelElement.textContent !== (label?.text ?? "")) labelElement.textContent = label?.text ?? "";
   if (label) labelElement.style.translate = label.offset.map(pixels => `calc(${pixels}px - 50%)`).join(" ");
 }

@@ -13,12 +13,13 @@ import { ShapeLayer } from "./shape_layer.js";
 const EARTH = { crs: CRS.EPSG3857, minZoom: 0, maxZoom: 24 };
 const PLAN = { crs: CRS.Simple, minZoom: -36, maxZoom: 24 };
 const FIT_PADDING = { paddingTopLeft: [32, 20], paddingBottomRight: [32, 48] }; // room for markers, labels and the attribution
+const ROOMS_PADDING = { padding: [8, 20] }; // the markers of a plan's areas lie inside them
 const MAX_RULER_PIXELS = 80;
 
 export class PlaceMap {
-  /** @param onCounts Called after each drawing in which a marker shows a count of places. */
-  constructor(label, isPlan, onCounts) {
-    Object.assign(this, { label, isPlan, onCounts, places: [], hasView: false, isFitting: false, isMoved: false });
+  /** @param onDraw Called after each drawing with { showsCounts, isBlank }, which the legend must explain. */
+  constructor(label, isPlan, onDraw) {
+    Object.assign(this, { label, isPlan, onDraw, places: [], hasView: false, isFitting: false, isMoved: false });
     this.container = el("div", { class: isPlan ? "plan" : "earth", role: "group" });
     this.map = new LeafletMap(this.container, {
       ...(isPlan ? PLAN : EARTH),
@@ -76,8 +77,9 @@ export class PlaceMap {
   fit() {
     if (this.places.length === 0) return;
     const maxZoom = measureBounds(this.bounds) > 0 ? undefined : (this.background?.singlePlaceZoom ?? 0);
+    const hasOnlyRooms = this.isPlan && this.places.every(({ shape }) => shape.polygons.length > 0);
     this.isFitting = true;
-    this.map.fitBounds(this.bounds, { ...FIT_PADDING, maxZoom, animate: false });
+    this.map.fitBounds(this.bounds, { ...(hasOnlyRooms ? ROOMS_PADDING : FIT_PADDING), maxZoom, animate: false });
     Object.assign(this, { isFitting: false, hasView: true });
     this.setMoved(false);
     this.drawView();
@@ -93,9 +95,9 @@ export class PlaceMap {
 
   drawView() {
     this.markers.show(this.places, this.marks);
-    if (this.markers.showsCounts) this.onCounts();
+    this.background?.update();
+    this.onDraw({ showsCounts: this.markers.showsCounts, isBlank: this.background?.isBlank });
     if (this.isPlan) return;
-    this.background.update();
     const [start, end] = [0, 1].map(x => this.map.containerPointToLatLng([x, this.map.getSize().y / 2]));
     const metersPerPixel = start.distanceTo(end);
     const maxMeters = MAX_RULER_PIXELS * metersPerPixel;
