@@ -95,8 +95,11 @@ def test_editor_refuses_a_limit_with_a_comma_and_saving_ends_the_warnings(page, 
     click_button(dialog, "Save")
     expect(dialog).to_contain_text('"21,5"')
     expect(limit).to_be_focused()
+    expect(limit).to_have_attribute("aria-invalid", "true")
+    expect(dialog).not_to_contain_text('"20,5"')
     assert find_violations(page, axe) == []
     limit.fill("21.5")
+    expect(dialog.locator("[aria-invalid]")).to_have_count(0)
     save_dialog(page)
     expect(tile(page, "Heat").locator(".quantity:not(.high)")).to_have_text("20.25")
     expect(warnings(page)).to_have_count(1)

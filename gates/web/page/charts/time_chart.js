@@ -154,6 +154,11 @@ export class TimeChart {
     const hasBars = Boolean(this.details.barEnds);
     const hasDots = (_, index) =>
       !hasBars && (this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots);
+    // Without a dot at its latest value, a line that has only just begun is hard to see.
+    const selectDots = (plot, index, hasAllDots) => {
+      const lastIndex = plot.data[index].findLastIndex(value => value !== null);
+      return hasAllDots || hasBars || lastIndex < 0 ? null : [lastIndex];
+    };
     const series = this.visibleSeries.map(({ color }) => {
       const [stroke, bandColor] = [color, fadeColor(color, BAND_OPACITY_PERCENT)].map(resolveColor);
       return {
@@ -161,7 +166,7 @@ export class TimeChart {
         fill: hasBars ? stroke : (_, index) => (this.visibleSeries[index - 1].points[0]?.length > 2 ? bandColor : null),
         width: 1.5,
         spanGaps: true,
-        points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
+        points: { show: hasDots, filter: selectDots, size: this.isScatter || this.isCompact ? 6 : 4, fill: stroke },
         paths: (...args) => this.buildSeriesPaths(...args),
       };
     });

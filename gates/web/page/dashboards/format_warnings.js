@@ -14,18 +14,23 @@ export const findTileWarnings = definition =>
 
 /** Create a button that shows the warnings about a tile, or return null if there are none. */
 export const createTileWarning = definition =>
-  createWarningButton(findTileWarnings(definition), "An editor can correct this under Edit, in the tile's menu.");
+  createWarningButton(
+    findTileWarnings(definition),
+    "invalid setting",
+    "An editor can correct this under Edit, in the tile's menu.",
+  );
 
 /** Create a button that shows the warnings about a dashboard's own settings, or return null if there are none. */
 export const createSettingsWarning = dashboard =>
   createWarningButton(
     checkDashboard({ ...dashboard, tiles: [] }).warnings.map(describeProblem),
+    "invalid dashboard setting",
     "An editor can remove unknown keys by saving Settings and variables, in the dashboard's menu.",
   );
 
-function createWarningButton(warnings, advice) {
+function createWarningButton(warnings, noun, advice) {
   if (warnings.length === 0) return null;
-  const text = pluralize(warnings.length, "invalid setting");
+  const text = pluralize(warnings.length, noun);
   const showDetails = () => showDialog(text, renderWarnings(warnings), el("p", { class: "muted" }, advice));
   return labeledButton("TriangleAlert", text, showDetails, { class: "format-warning", "aria-haspopup": "dialog" });
 }

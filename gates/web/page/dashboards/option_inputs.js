@@ -13,6 +13,8 @@ export function readOptions(otherOptions, ...containers) {
     const text = input.value.trim().replace(/^\?/, "");
     const requirement = findOptionRequirement(input.name, text);
     if (requirement && !input.closest("[hidden]")) {
+      input.ariaInvalid = "true";
+      input.addEventListener("input", () => input.removeAttribute("aria-invalid"), { once: true });
       input.focus();
       throw new Error(`“${input.labels[0].textContent}” must be ${requirement}, not ${JSON.stringify(text)}.`);
     }

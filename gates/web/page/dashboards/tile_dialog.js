@@ -170,12 +170,23 @@ export async function editTile(heading, definition, onSave, hint = "") {
       options: readOptions(tile.options, valueFields),
     };
   };
-  const warnings = findTileWarnings(definition);
+  const warningsElement = el("div");
+  // An option whose field is marked as invalid already has a message below the fields.
+  const showWarnings = () => {
+    const invalidInputs = [valueFields, columnFields].flatMap(fields => [...fields.querySelectorAll("[aria-invalid]")]);
+    const options = Object.entries(definition.options).filter(
+      ([name]) => !invalidInputs.some(input => input.name === name),
+    );
+    const warnings = findTileWarnings({ ...definition, options: Object.fromEntries(options) });
+    warningsElement.hidden = warnings.length === 0;
+    warningsElement.replaceChildren(renderWarnings(warnings), el("p", { class: "muted" }, WARNINGS_HINT));
+  };
+  showWarnings();
   await confirmDialog({
     title: heading,
     action: "Save",
     content: [
-      ...(warnings.length ? [renderWarnings(warnings), el("p", { class: "muted" }, WARNINGS_HINT)] : []),
+      warningsElement,
       el("div", { class: "field-row tile-source" }, field("Title", title), source.element),
       el(
         "div",
@@ -193,13 +204,18 @@ export async function editTile(heading, definition, onSave, hint = "") {
       columnFields,
       actionFields,
     ],
-    onSubmit: () =>
-      onSave({
-        title: title.value,
-        ...readContent(),
-        width: width.valueAsNumber,
-        height: height.valueAsNumber,
-      }),
+    onSubmit: () => {
+      try {
+        return onSave({
+          title: title.value,
+          ...readContent(),
+          width: width.valueAsNumber,
+          height: height.valueAsNumber,
+        });
+      } finally {
+        showWarnings();
+      }
+    },
   });
   for (const part of [preview, keyPreview, ...editors]) part.destroy();
   source.cancelLoading();

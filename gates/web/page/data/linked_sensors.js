@@ -81,7 +81,9 @@ export class LinkedSensors {
     [...this.cardsByIri.values()].forEach(({ element }, index) => {
       if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
     });
-    setText(this.heading, sensors.some(({ isSetpoint }) => isSetpoint) ? "Sensors and setpoints" : "Sensors");
+    const heading = sensors.some(({ isSetpoint }) => isSetpoint) ? "Sensors and setpoints" : "Sensors";
+    // A neighbor that a history records need not be a sensor: it can be the district of a station.
+    setText(this.heading, sensors.every(({ isCertain }) => isCertain) ? heading : "Related values");
     this.element.hidden = sensors.length === 0;
     this.foldEmptyCards();
   }

@@ -24,10 +24,10 @@ const MAX_REPEAT_DELAY_MS = 2000;
 
 const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.property.value.replace(/^.*[#/:]/, ""));
 
-/** Say that a value equals a reading. Today's date is left out. */
+/** Give the time of the reading that a value repeats. Today's date is left out. */
 function describeRepeat({ time }) {
   const [today] = formatDateTime(Date.now()).split(" ");
-  return `Matches reading at ${termText(time).replace(`${today} `, "")}`;
+  return `Updated ${termText(time).replace(`${today} `, "")}`;
 }
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */

@@ -52,8 +52,8 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matc
 /**
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
  *
- * Each is { iri, holder, hasValue, hasReadings, isSetpoint }. `holder` is the holder's IRI, or undefined for a neighbor.
- * `knownIris` is the Set of the sensors that an earlier call has returned.
+ * Each is { iri, holder, hasValue, hasReadings, isSetpoint, isCertain }. `holder` is the holder's IRI, or undefined for a
+ * neighbor. `knownIris` is the Set of the sensors that an earlier call has returned.
  */
 export async function discoverSensors(iri, allLinks, knownIris, signal) {
   const links = allLinks.filter(
@@ -119,8 +119,9 @@ async function selectSensors(iris, knownIris, signal) {
   );
   return candidates
     .filter(row => isSensor(row) || recordedIris.includes(row.sensor.value))
-    .map(({ sensor, hasValue, hasReadings, isSetpoint }) => ({
+    .map(({ sensor, hasValue, hasReadings, isSetpoint, isCertain }) => ({
       iri: sensor.value,
+      isCertain: isCertain.value === "true",
       hasValue: hasValue.value === "true",
       hasReadings: hasReadings.value === "true",
       isSetpoint: isSetpoint.value === "true",
