@@ -112,6 +112,27 @@ def test_client_sees_only_the_results_of_graphs_that_it_may_read_also_through_a_
             assert reports == ["urn:triplewire:report:urn:own"]
 
 
+@pytest.mark.slow
+def test_results_of_sparql_constraints_reveal_no_unreadable_graph(start, tmp_path):
+    (tmp_path / "permissions.toml").write_text(PERMISSIONS)
+    select = f"{PREFIX} SELECT $this ?value {{ ?any :code ?value }}"
+    shapes = write_shapes(tmp_path, f':Shape sh:targetClass :Sensor ; sh:sparql [ sh:select "{select}" ] .')
+    broker = start(
+        *("--secure", f"--data={tmp_path}/data", f"--set=security.permissions={tmp_path}/permissions.toml"),
+        *(f"--set=validation.shapes={shapes}", "--set=validation.graphs=*"),
+    )
+    data = 'GRAPH <urn:own> { :a a :Sensor ; :code "mine" } GRAPH <urn:unreadable> { :a a :Sensor ; :code "secret" }'
+    with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor")), timeout=60) as http:
+        http.post("/update", data={"update": f"{PREFIX} INSERT DATA {{ {data} }}"}).raise_for_status()
+
+        def read_values():
+            query = {"query": f"SELECT ?value {{ GRAPH ?g {{ ?result <{SHACL}value> ?value }} }}"}
+            return http.post("/query", data=query, headers={"Accept": "text/csv"}).text.split()[1:]
+
+        wait_until(read_values)
+        assert read_values() == ["mine"]
+
+
 def test_input_counts_an_invalid_message_as_refused_and_continues(start, mosquitto, tmp_path):
     shapes = write_shapes(tmp_path, ":Shape sh:targetObjectsOf :celsius ; sh:maxInclusive 100 .")
     (tmp_path / "broker.toml").write_text(f"""
