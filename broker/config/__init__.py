@@ -20,7 +20,7 @@ from .checks import check_config
 from .connectors import InputConfig, OutputConfig
 from .history import HistoryConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
-from .map import MapConfig
+from .map_background import MapConfig
 from .overlay import RelayConfig, TrackerConfig
 from .problems import ProblemCollector, remove_invalid_sections
 from .schema import build_section

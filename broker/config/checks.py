@@ -10,7 +10,7 @@ from triplewire.broker.errors import ConfigError, InvalidSetting
 
 from .connector_checks import check_connectors, check_server_login_settings
 from .derived import select_source_graphs
-from .map import check_map
+from .map_background import check_map
 from .origins import check_allowed_origins
 from .overlay import RelayConfig, TrackerConfig
 from .problems import ProblemCollector

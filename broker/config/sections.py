@@ -8,7 +8,7 @@ from triplewire.broker.namespaces import STANDARD_PREFIXES
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .history import HistoryConfig
-from .map import MapConfig
+from .map_background import MapConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, Port, PositiveInt, UrlPath, between, one_of
 from .validation import ValidationConfig

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.broker.config import Config, load
+from triplewire.broker.config import Config, load, load_with_keywords
 from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
@@ -126,3 +126,8 @@ def test_malformed_configuration_file_is_refused(tmp_path, text):
 def test_missing_configuration_file_is_refused(tmp_path):
     with pytest.raises(ConfigError, match=r"absent\.toml"):
         load(tmp_path / "absent.toml", environment={})
+
+
+def test_keyword_with_a_list_sets_each_of_its_values():
+    settings = {"http__allowed_origins": ["local", "https://example.org"]}
+    assert list(load_with_keywords(None, settings).http.allowed_origins) == ["local", "https://example.org"]
