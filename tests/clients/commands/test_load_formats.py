@@ -47,7 +47,7 @@ def test_query_file_may_have_a_byte_order_mark(fake, tmp_path, capsys):
     [
         ("a.geojson", b'{"type": "FeatureCollection", "features": []}'),
         ("a.json", b'{"@context": {}, "@graph": [{"name": "Roof"}]}'),
-        ("a.json.gz", gzip.compress(b'[{"t": 1}]')),
+        ("a.json.gz", gzip.compress(b'[{"t": 1}]', mtime=0)),
         ("a.jsonl", b'{"t": 1}\n{"t": 2}\n'),
         ("a.jsonld", '{"t": 1}'.encode("utf-16")),
         ("a.xlsx", b"PK"),
