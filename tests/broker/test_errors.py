@@ -58,6 +58,7 @@ CODES = {
     "SparqlSyntaxError": ("parsing failed", 400),
     "UnsupportedOperation": ("unsupported", 400),
     "QueryTooComplex": ("too_complex", 400),
+    "UnsupportedPattern": ("too_complex", 400),
     "Unauthorized": ("invalid_grant", 401),
     "Forbidden": ("forbidden", 403),
     "GraphNotFound": ("graph_not_found", 404),
