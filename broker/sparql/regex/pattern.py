@@ -248,7 +248,7 @@ def _list_nonmembers(character_class: str, page: int) -> str:
 
 @cache
 def _import_re2() -> Any:
-    import re2
+    import re2  # type: ignore[import-untyped]
 
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(after_in_child=re2.purge)  # see `_Alphabet`
