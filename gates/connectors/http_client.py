@@ -1,4 +1,4 @@
-"""What webhooks and feeds share as HTTP clients: the client, the secrets in a request, and Retry-After."""
+"""HTTP helpers for webhooks and feeds: creating the client, redacting secrets, and parsing Retry-After."""
 
 from __future__ import annotations
 

@@ -310,7 +310,7 @@ class CompiledRule:
         return _repeat_until_complete(partial(self._terms.compute_parts, parts=parts), run)
 
     def evaluate(self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None) -> RowChanges:
-        """Return the rule's current rows for one instance, or only the first ones up to a `limit`.
+        """Return the rule's current rows for one instance. With `limit`, stop after that many rows.
 
         A non-empty `key` filters the rows by their first columns.
         """

@@ -134,27 +134,30 @@ def _close_group(group: _OpenGroup) -> Fragment:
 
 
 def _repeat(body: Fragment, token: Token) -> Fragment:
-    least, most = token.counts
-    copies = max(least, most or 0, 1)
+    min_count, max_count = token.counts
+    copies = max(min_count, max_count or 0, 1)
     size = copies * body.size + 1
-    optional_copies = copies * body.optional_copies + (most - least if most is not None and copies > 1 else 0)
+    optional_copies = copies * body.optional_copies + (
+        max_count - min_count if max_count is not None and copies > 1 else 0
+    )
     _check_size(size, optional_copies)
     is_lazy = (len(token.text) > 1 and token.text.endswith("?")) != ("U" in token.flags)
     suffix = "?" if is_lazy else ""
     repeat = Fragment(
-        f"(?:{body.template}){{{least},{'' if most is None else most}}}{suffix}",
+        f"(?:{body.template}){{{min_count},{'' if max_count is None else max_count}}}{suffix}",
         size,
         body.width + 1 if body.length else size,
-        least * body.length if least == most and body.length is not None else None,
-        body.is_anchored and least > 0,
+        min_count * body.length if min_count == max_count and body.length is not None else None,
+        body.is_anchored and min_count > 0,
         body.groups,
         optional_copies,
         copies * body.count_product,
     )
     if repeat.count_product <= _MAX_RE2_COUNT:
         return repeat
-    if most is None:
-        template = f"{body.template * (least - 1)}(?:{body.template})+{suffix}"
+    if max_count is None:
+        template = f"{body.template * (min_count - 1)}(?:{body.template})+{suffix}"
     else:
-        template = body.template * least + f"(?:{body.template}" * (most - least) + f")?{suffix}" * (most - least)
+        optional_count = max_count - min_count
+        template = body.template * min_count + f"(?:{body.template}" * optional_count + f")?{suffix}" * optional_count
     return replace(repeat, template=template, groups=body.groups * copies, count_product=body.count_product)

@@ -73,7 +73,7 @@ class Token(NamedTuple):
         text: The part in Rust's syntax.
         flags: The flags that apply to it, inline ones included. `u` means that Unicode is switched off.
         literal: The character, if the part stands for a single one.
-        counts: The least and the greatest count of a repeat.
+        counts: The minimum and the maximum count of a repeat.
     """
 
     kind: Kind
@@ -207,10 +207,10 @@ class _Reader:
             match = self._take_match(_COUNTS_PATTERN)
             if match is None:
                 raise self._error("a { starts no count such as {2}, {2,} or {2,5}")
-            least, comma, most = match.groups("")
-            text = f"{{{least}{comma}{most}}}"
-            counts = int(least), int(most or least) if most or not comma else None
-            if most and int(most) < int(least):
+            min_digits, comma, max_digits = match.groups("")
+            text = f"{{{min_digits}{comma}{max_digits}}}"
+            counts = int(min_digits), int(max_digits or min_digits) if max_digits or not comma else None
+            if max_digits and int(max_digits) < int(min_digits):
                 raise self._error(f"the counts of {text} are in the wrong order")
         self._skip_space()
         return Token(Kind.REPEAT, f"{text}?" if self._take("?") else text, self._flags, counts=counts)

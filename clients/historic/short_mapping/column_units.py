@@ -25,7 +25,7 @@ _STATUS_WITH_UNIT_REGEX: Final = re.compile(r"[A-Z] (\S+)(?: \(.*\))?")
 
 @dataclass(frozen=True, slots=True)
 class ColumnUnit:
-    """What a column measures, and the symbol of its unit, which may be unknown or empty."""
+    """The quantity in a column, and the symbol of its unit. The symbol may be unknown or empty."""
 
     label: str
     symbol: str

@@ -22,7 +22,7 @@ ColumnRole: TypeAlias = Literal[
     "geometry",
     "ignored",
 ]
-"""What a register makes of a column: a property of some datatype, a link, or a key of `[[description]]`."""
+"""The role of a column in a register: a typed property, a link, or a key of `[[description]]`."""
 DraftKind: TypeAlias = Literal["", "readings", "register"]
 
 

@@ -1,4 +1,4 @@
-"""What a pattern means, as a constant in a query, as a computed value, and when it is compiled for `sh:pattern`."""
+"""Regular expressions have the same meaning as constants in queries, as computed values, and in `sh:pattern`."""
 
 from __future__ import annotations
 
