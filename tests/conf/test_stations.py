@@ -96,6 +96,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
             expect(table_rows(page, "Bikes by area")).to_have_count(len(AREAS))
             expect(tile(page, "Bikes at each station").locator("path.area")).to_have_count(len(AREAS))
             expect(tile(page, "Bikes by area over time").locator(".chart-plot")).to_be_visible()
+            expect(tile(page, "Bikes by area over time").locator(".history-caption")).to_contain_text("area")
             save_screenshots(page, "stations")
 
     with (folder / "stations.csv").open("a", encoding="utf-8") as register:

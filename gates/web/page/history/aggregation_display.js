@@ -136,8 +136,11 @@ function nameSeries(series, { labelColumns }, textOf) {
   return names.map(({ name, iri }) => ({ name: name || (labelColumns.length ? "(none)" : ""), iri }));
 }
 
-function describeAggregation({ description, selection: { combine } }) {
-  return combine ? `${description}, ${COMBINATIONS.get(combine).toLowerCase()} of the keys` : description;
+/** Return a caption such as "Mean per hour, sum for each area". */
+function describeAggregation({ description, labelColumns, selection: { combine } }) {
+  if (!combine) return description;
+  const scope = labelColumns.length ? `for each ${labelColumns.join(" and ")}` : "of all series";
+  return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;
 }
 
 /** Convert intervals to the points of a TimeChart, with a gap where no value held, or after an unusual pause. */
