@@ -163,7 +163,7 @@ class FilteredFeed(FeedWrapper):
             return False
         self.backfill = None
         if (unchecked := backfill.newest_unchecked_entry) is not None:
-            log.info("a filter on %s ran out of time and covers only part of the history", self.name)
+            log.info("a filter on %s ran out of time and covers only part of the replay buffer", self.name)
             history.first_checked_event_number = unchecked.event_number + 1
             history.starts_after_event_id = unchecked.event.event_id
         history.add(backfill.matching_entries)

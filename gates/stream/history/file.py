@@ -177,7 +177,7 @@ class HistoryFile:
         while offset < self.size_bytes:
             chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size_bytes - offset), offset)
             if not chunk:
-                raise OSError(0, "the history file was truncated while it was being copied")
+                raise OSError(0, "the replay buffer's file was truncated while it was being copied")
             _write_all(fd, chunk)
             offset += len(chunk)
 
@@ -303,4 +303,4 @@ def _write_all(fd: int, data: bytes) -> None:
 
 
 def _to_store_error(path: Path, error: OSError) -> StoreError:
-    return StoreError(f"cannot persist the history of a stream: {error.strerror} ({path})")
+    return StoreError(f"cannot persist a stream's replay buffer: {error.strerror} ({path})")

@@ -126,8 +126,8 @@ class PersistentHistory(StreamHistory):
                 self._rewrite_file_if_requested()
                 self._sync_file_to_disk()
             except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
-                _log.exception("failed to maintain the history of stream %s", self.name)
-                self._sync_error = StoreError(f"cannot persist the history: {error!r:.200}")
+                _log.exception("failed to maintain the replay buffer of stream %s", self.name)
+                self._sync_error = StoreError(f"cannot persist the replay buffer: {error!r:.200}")
                 self._pending_rewrite_snapshot = None
 
     def _rewrite_file_if_requested(self) -> None:
@@ -140,7 +140,7 @@ class PersistentHistory(StreamHistory):
                     _log.warning("%s", error)
             else:
                 if self._sync_error is not None:
-                    _log.info("the history of stream %s is being persisted again", self.name)
+                    _log.info("the replay buffer of stream %s is being persisted again", self.name)
                 self._sync_error = None
             self._pending_rewrite_snapshot = None
 
@@ -149,7 +149,7 @@ class PersistentHistory(StreamHistory):
             self._file.sync()
         except StoreError as error:
             if self._sync_error is None:
-                _log.exception("cannot persist the history of stream %s", self.name)
+                _log.exception("cannot persist the replay buffer of stream %s", self.name)
             self._sync_error = error
             # A rewrite that was requested earlier would lose the events added since.
             self._pending_rewrite_snapshot = None

@@ -82,7 +82,7 @@ def encode_gap_event(feed: Feed, encoding: ResponseEncoding) -> bytes:
         feed.history.new_heartbeat_id(up_to=0),
         feed.source_id,
         "text/plain",
-        b"The history does not reach back to the last seen event.",
+        b"The replay buffer does not reach back to the last seen event.",
         event_type=_HISTORY_GAP_EVENT_TYPE,
     )
     entry = StreamEntry(0, event, feed.history.clock())
