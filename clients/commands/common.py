@@ -300,3 +300,8 @@ def warn_of_expired_times(count: int) -> None:
             "which will delete their subjects",
             err=True,
         )
+
+
+def format_count(count: int, noun: str) -> str:
+    """Return a count with a regular noun, such as "1 point" or "2,500 points"."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -17,7 +17,7 @@ from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import as_token_source
 
-from .common import CredentialAndTlsOptions, broker_url_option, credential_and_tls_options
+from .common import CredentialAndTlsOptions, broker_url_option, credential_and_tls_options, format_count
 from .help import SectionedCommand, format_examples
 
 C = TypeVar("C", bound="Callable[..., object]")
@@ -88,10 +88,11 @@ def retry(name: str, numbers: list[dict[str, int]], url: str, access: Credential
         totals.update({count: page[count] for count in ("applied", "unchanged", "refused")})
         last_refusal = page["last_refusal"] or last_refusal
     unchanged = f", of which {totals['unchanged']} changed nothing" if totals["unchanged"] else ""
-    print(f"applied {totals['applied']} messages{unchanged}", file=sys.stderr)
+    print(f"applied {format_count(totals['applied'], 'message')}{unchanged}", file=sys.stderr)
     if totals["refused"]:
         raise click.ClickException(
-            f"{totals['refused']} messages were refused again and stay set aside; the last: {last_refusal!r}"
+            f"refused again, and still set aside: {format_count(totals['refused'], 'message')}; "
+            f"the last: {last_refusal!r}"
         )
 
 
@@ -110,7 +111,7 @@ def discard(
     if is_all == bool(numbers):
         raise click.UsageError("give either the numbers of messages or --all")
     pages = _request_pages("DELETE", url, access, _build_messages_path(name), numbers)
-    print(f"discarded {sum(page['discarded'] for page in pages)} messages", file=sys.stderr)
+    print(f"discarded {format_count(sum(page['discarded'] for page in pages), 'message')}", file=sys.stderr)
 
 
 @connectors.command(

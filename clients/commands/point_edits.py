@@ -17,6 +17,7 @@ from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.history_edits import DeletionOptions
 from triplewire.jsap.lexical import to_lexical_form
 
+from .common import format_count
 from .help import SectionOption
 from .point_keys import parse_keys
 from .query import print_table
@@ -79,29 +80,30 @@ class EditOptions:
             rows = [(e.edit, e.kind, to_lexical_form(e.time, None)[0], str(e.points)) for e in editor.edits()]
             print_table(("edit", "kind", "time", "points"), rows)
         for edit in self.undo:
-            print(f"{_count_points(editor.undo(edit))} restored")
+            print(f"{format_count(editor.undo(edit), 'point')} restored")
 
     def _delete(self, editor: HistoryEditor, name: str, options: DeletionOptions) -> None:
         plan = editor.delete(dry_run=True, **options)
         if plan.kept:
             print(
-                f"keeping {_count_points(plan.kept)} with a present value; correct that with an update first",
+                f"keeping {format_count(plan.kept, 'point')} with a present value; correct that with an update first",
                 file=sys.stderr,
             )
         scope = " of all keys" if options["key"] is None else ""
         if not plan.deleted:
             print("there is no point to delete")
-        elif self._confirm(f"{_count_points(plan.deleted)}{scope} would be deleted from {name}"):
+        elif self._confirm(f"{format_count(plan.deleted, 'point')}{scope} would be deleted from {name}"):
             deletion = editor.delete(**options)
-            print(f"{_count_points(deletion.deleted)} deleted{_describe_undo(name, deletion.edit)}")
+            print(f"{format_count(deletion.deleted, 'point')} deleted{_describe_undo(name, deletion.edit)}")
 
     def _rename(self, editor: HistoryEditor, name: str, key: object) -> None:
         plan = editor.rename(key, self.rename_to, dry_run=True)
         reason = "the new key has points at their times, or a present value from before them"
         loss = f", and {plan.dropped:,} dropped because {reason}" if plan.dropped else ""
-        if self._confirm(f"{_count_points(plan.moved)} would be moved to the new key{loss}"):
+        if self._confirm(f"{format_count(plan.moved, 'point')} would be moved to the new key{loss}"):
             rename = editor.rename(key, self.rename_to)
-            print(f"{_count_points(rename.moved)} moved, {rename.dropped:,} dropped{_describe_undo(name, rename.edit)}")
+            counts = f"{format_count(rename.moved, 'point')} moved, {rename.dropped:,} dropped"
+            print(f"{counts}{_describe_undo(name, rename.edit)}")
 
     def _confirm(self, effect: str) -> bool:
         """Return whether to make the change that `effect` describes, and ask the user unless an option says so."""
@@ -122,10 +124,6 @@ def _list_given(values: Mapping[str, object]) -> list[str]:
 def _spell(name: str) -> str:
     """Return the option, such as `--from`, that sets the command's parameter `name`."""
     return next(option.opts[0] for option in click.get_current_context().command.params if option.name == name)
-
-
-def _count_points(count: int) -> str:
-    return "1 point" if count == 1 else f"{count:,} points"
 
 
 def _describe_undo(name: str, edit: str | None) -> str:

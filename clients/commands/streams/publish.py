@@ -11,6 +11,7 @@ import click
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, Item, ItemError
+from triplewire.clients.commands.common import format_count
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
@@ -64,13 +65,9 @@ def publish(
             count += _publish_events(publisher, reader.finish())
         except ItemError as error:
             raise click.ClickException(
-                f"{file.name}: {error}; published before the error: {_format_event_count(count)}"
+                f"{file.name}: {error}; published before the error: {format_count(count, 'event')}"
             ) from error
-    print(f"{_format_event_count(count)} published", file=sys.stderr)
-
-
-def _format_event_count(count: int) -> str:
-    return f"{count} event{'' if count == 1 else 's'}"
+    print(f"{format_count(count, 'event')} published", file=sys.stderr)
 
 
 def _publish_events(publisher: StreamPublisher, events: list[Item]) -> int:
