@@ -33,6 +33,7 @@ from triplewire.broker.errors import (
     RemoteWritePending,
     RequestTooLarge,
     SubscriptionEvaluationFailed,
+    TooManyRowsForCore,
     UpdateAlreadyApplied,
 )
 from triplewire.broker.model import (
@@ -378,8 +379,11 @@ class Core:
 
     def _fail_subscriptions(self, subscriptions: list[Subscription], error: Exception) -> _AddressedMessages:
         """End subscriptions whose query has failed, and return the error messages for their subscribers."""
-        if isinstance(error, CannotRunOnCore):  # there is no background, so the limit was that on results
+        # A CannotRunOnCore gets here only if the core has no background evaluation to take the query over.
+        if isinstance(error, TooManyRowsForCore):
             error = RequestTooLarge("too many rows of the results changed (limits.result_rows)")
+        elif isinstance(error, CannotRunOnCore):
+            error = RequestTooLarge(error.description)
         client_error = (
             error if isinstance(error, BrokerError) else SubscriptionEvaluationFailed("the subscription's query failed")
         )

@@ -26,6 +26,7 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
+from triplewire.spu.dataflow.codegen import JoinTooComplex
 from triplewire.spu.units.naive import NaiveSpu
 
 from .scripted_spu import ScriptedSpu
@@ -37,6 +38,7 @@ from .scripted_spu import ScriptedSpu
         (ValueError("secret"), 500, "the subscription's query failed"),
         (EngineError("the store is away"), 500, "the store is away"),
         (RequestTooLarge("too many rows"), 413, "too many rows"),
+        (JoinTooComplex("the join cannot be compiled"), 413, "the join cannot be compiled"),
     ],
 )
 def test_failing_query_evaluator_ends_only_the_subscriptions_to_its_query(scripted_core, error, status, description):
