@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from support.applications import run_service
 from support.monitoring import add_profile_mappings
 from support.waiting import until
@@ -13,6 +14,7 @@ from triplewire.clients import AsyncProducer
 from triplewire.conf.monitoring.values import STALE_OBSERVATION_QUERY_OVERRIDES, StaleObservationReporter
 
 
+@pytest.mark.slow
 async def test_sensor_is_reported_silent_after_five_minutes_and_recovered_on_its_next_value(profile_for):
     profile, out = profile_for(**STALE_OBSERVATION_QUERY_OVERRIDES), io.StringIO()
     await add_profile_mappings(profile)

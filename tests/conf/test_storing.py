@@ -17,6 +17,7 @@ from triplewire.conf.monitoring.adapter import MqttAdapter
 from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 async def test_sensor_values_queued_while_history_store_is_down_are_stored_when_it_returns(
     broker, mosquitto, quick, caplog

@@ -66,6 +66,7 @@ def running(*arguments):
         broker.stop()
 
 
+@pytest.mark.slow
 def test_follower_stops_while_updates_arrive(tmp_path):
     with running("--data", str(tmp_path)) as leader, running("--follow", leader.http) as follower:
         wait_until_caught_up(leader, follower)

@@ -243,6 +243,7 @@ grammar_scenarios = st.builds(
 GENERATED = settings(max_examples=examples(150), suppress_health_check=list(HealthCheck))
 
 
+@pytest.mark.slow
 @GENERATED
 @given(timed_scenarios, st.integers(0, 2**32))
 def test_texts_with_times_give_the_same_when_respelled(client, scenario, seed):
@@ -250,6 +251,7 @@ def test_texts_with_times_give_the_same_when_respelled(client, scenario, seed):
     assert all(rows == [(200,), (200,)] for label, rows in observations if label.startswith("update"))
 
 
+@pytest.mark.slow
 @GENERATED
 @given(grammar_scenarios, st.integers(0, 2**32))
 def test_texts_of_the_whole_grammar_give_the_same_when_respelled(client, scenario, seed):

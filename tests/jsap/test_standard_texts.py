@@ -37,6 +37,7 @@ def _try_bind(text, name, value):
         raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]], ids=["one value", "several values"])
 def test_w3c_query_stays_valid_after_binding_any_variable(value):
     texts = _read_valid_texts(QUERIES, find_query_syntax_error)

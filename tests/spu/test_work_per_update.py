@@ -243,6 +243,7 @@ def count_calls_with_watch_lists(where):
     return [count_calls_of_replacement(core, range(2, 2 + 2 * size, 2)) for size in (1, 50)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", WATCH_LISTS)
 def test_watch_list_costs_at_most_twice_what_a_union_does(where):
     union = count_calls_with_watch_lists("{{ :s{0} :v ?v }} UNION {{ :s{1} :v ?v }}")

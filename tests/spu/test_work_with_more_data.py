@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 from support.counting_core import CountingCore
+from support.examples import slow_after
 from support.growth import GROWTH, count_work, observation, toggle
 
 from triplewire.spu.dataflow import tables
@@ -55,7 +56,7 @@ READING = "?o EXTRA :at ?t ; BY ?s ; :v ?v ."
 MAXIMUM = "{ SELECT ?s KEY (MAX(?u) AS ?t) { ?p EXTRA :at ?u ; BY ?s } GROUP BY ?s KEY }"
 
 
-@pytest.mark.parametrize("by", [":by", "^:made"])
+@pytest.mark.parametrize("by", slow_after(1, [":by", "^:made"]))
 @pytest.mark.parametrize(
     ("sensor", "extra"), [("", ""), ("?s a :Sensor ; :observes ?q .", ":of ?q ;"), ("?s a :Sensor .", ":of :heat ;")]
 )

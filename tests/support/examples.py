@@ -7,7 +7,9 @@ Set TRIPLEWIRE_EXAMPLES to give every test that uses `examples` that many.
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
@@ -33,3 +35,10 @@ def examples(count: int) -> int:
     if "TRIPLEWIRE_EXAMPLES" in os.environ:
         return int(os.environ["TRIPLEWIRE_EXAMPLES"])
     return max(min(count, 10), count * settings.default.max_examples // _FULL)
+
+
+def slow_after(count: int, values: Iterable[object]) -> list[object]:
+    """Return the values of a test's parameter, of which `make test` runs only the first `count`."""
+    return [
+        value if index < count else pytest.param(value, marks=pytest.mark.slow) for index, value in enumerate(values)
+    ]

@@ -13,7 +13,7 @@ import pytest
 from pyoxigraph import Store
 from support.automation import PREFIXES, READER_PROCESSES, AutomatedBroker, retention
 from support.clocked import SECOND, START, time_literal
-from support.examples import examples
+from support.examples import examples, slow_after
 from support.waiting import wait_until
 
 from triplewire.broker.errors import StoreError
@@ -75,7 +75,7 @@ class HeldScans:
         self._has_read.clear()
 
 
-@pytest.mark.parametrize("seed", range(examples(4)))
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(4))))
 @pytest.mark.hypothesis
 def test_dataset_and_counts_equal_a_naive_sweep(seed, setup):
     rng, expected, now_s = Random(seed), Store(), 0
@@ -162,6 +162,7 @@ def test_only_the_times_that_expire_soon_are_in_memory(setup):
         assert len(broker.quads) == 3 * 31 - 4
 
 
+@pytest.mark.slow
 def test_backlog_of_one_second_is_deleted_although_many_older_times_must_stay(setup):
     with AutomatedBroker(retention=retention(), **setup) as broker:
         spared = f"[] :at {time_literal(-200)}, {time_literal(10**6)} . " * 20

@@ -40,6 +40,7 @@ def test_insertions_alone_never_trigger_a_compaction():
     assert not churn.is_compaction_due
 
 
+@pytest.mark.slow
 def test_updates_to_one_subject_trigger_compaction_sooner_than_updates_spread_over_many():
     """Every lookup of that subject has to skip its dead quads."""
     hot, _ = replace_until_due(100_000, 1)

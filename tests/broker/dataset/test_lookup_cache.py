@@ -13,6 +13,7 @@ import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 from support.automation import AutomatedBroker
+from support.examples import slow_after
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.dataset import churn, current_store, lookup_cache
@@ -73,7 +74,7 @@ def test_lookups_of_unchanged_terms_equal_the_store_with_few_and_many_matches(qu
 
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("role", ["volatile", "journal", "follower"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", slow_after(1, range(3)))
 def test_lookups_equal_the_store_after_every_kind_of_write(seed, role, tmp_path):
     rng = Random(seed)
     patterns = rng.sample(PATTERNS, 60)

@@ -8,6 +8,7 @@ import shutil
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
+from support.examples import slow_after
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
@@ -94,7 +95,7 @@ def test_every_update_survives_a_mistake(tmp_path, engine, mistake):
         assert set(dataset.store) == expected
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", slow_after(3, range(10)))
 def test_random_mistakes_between_updates_snapshots_and_restarts_lose_nothing(tmp_path, seed):
     rng = random.Random(seed)
     data, expected = tmp_path / "data", set()

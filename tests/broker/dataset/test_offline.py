@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, serialize
 from support.automation import PREFIXES, AutomatedBroker, compute_naive_closure, compute_naive_closures, random_triple
-from support.examples import examples
+from support.examples import examples, slow_after
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
@@ -76,7 +76,7 @@ def test_load_into_the_graph_of_inferred_triples_is_forbidden(tmp_path):
         load(tmp_path, parse_triples(THERMOMETER), graph=INFERRED_GRAPH.value)
 
 
-@pytest.mark.parametrize("seed", range(examples(150)))
+@pytest.mark.parametrize("seed", slow_after(5, range(examples(150))))
 @pytest.mark.hypothesis
 def test_loads_assert_exactly_what_one_of_their_files_asserts(seed, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.broker.dataset.offline._QUADS_PER_JOURNAL_RECORD", 3)

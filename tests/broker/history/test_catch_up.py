@@ -159,6 +159,7 @@ def test_period_whose_records_are_deleted_is_reported_as_missing(start, tmp_path
     assert read_values(broker, from_=missing_to) == [("changed", "3"), ("removed", ""), ("same", "")]
 
 
+@pytest.mark.slow
 def test_backup_has_exactly_the_points_of_its_dataset(start, tmp_path):
     data = tmp_path / "data"
     broker = start("--data", data, *VALUES, *SHORT_JOURNAL)

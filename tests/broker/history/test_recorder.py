@@ -49,6 +49,7 @@ def test_follower_has_the_points_of_its_leader_also_after_it_was_down(start, fol
     assert read_points(follower) == read_points(leader)
 
 
+@pytest.mark.slow
 def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, follow, tmp_path):
     leader = start("--data", tmp_path / "data", *VALUES)
     set_value(leader, "a", 1)
@@ -72,6 +73,7 @@ def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, 
     assert read_points(follow(leader)) == read_points(leader)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [True, False])
 def test_follower_reports_the_period_that_its_leader_no_longer_retains(start, follow, tmp_path, is_running):
     settings = [f"--set=journal.{setting}" for setting in ("keep_s=0", "segment_bytes=300", "snapshot_bytes=300")]

@@ -119,6 +119,7 @@ def test_old_points_are_deleted_with_their_keys(start, tmp_path):
     assert read_values(broker, "recent", key="http://example.org/gone") == [("gone", "3")]
 
 
+@pytest.mark.slow
 def test_deletion_takes_bounded_steps_and_the_file_stops_growing(tmp_path):
     """Each round adds a day of points for 20 lasting keys and for 600 new ones, and keeps three days."""
     path, sizes = tmp_path / "values.sqlite", []

@@ -19,7 +19,7 @@ from support.automation import (
     retention,
     triggers,
 )
-from support.examples import examples
+from support.examples import examples, slow_after
 from support.stores import EX
 
 from triplewire.broker.derived_graphs import is_derived_graph
@@ -90,7 +90,7 @@ def check_health(broker):
     return health
 
 
-@pytest.mark.parametrize("seed", range(examples(16)))
+@pytest.mark.parametrize("seed", slow_after(2, range(examples(16))))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")
 def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_other_settings(seed, tmp_path):
@@ -129,7 +129,7 @@ def select_triples(quads, *graphs):
     return {Quad(*quad.triple) for quad in quads if quad.graph_name in graphs}
 
 
-@pytest.mark.parametrize("seed", range(examples(8)))
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(8))))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")
 def test_each_graph_equals_a_broker_that_has_it_and_the_schema_in_its_default_graph(seed):
@@ -258,6 +258,7 @@ def fill_graphs(broker, count):
     broker.update(f"INSERT DATA {{ {' '.join(f'GRAPH :g{n} {{ :a{n} a :C }}' for n in range(count))} }}")
 
 
+@pytest.mark.slow
 def test_thousand_graphs_follow_the_schema_but_not_the_readings_of_the_default_graph():
     with AutomatedBroker(inference=INFERENCE, scheduler=READER_PROCESSES) as broker:
         fill_graphs(broker, 1000)

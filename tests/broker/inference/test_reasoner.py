@@ -91,6 +91,7 @@ def test_property_without_a_name_takes_part_in_inference(broker, schema, consequ
     assert find_consequences() == consequences
 
 
+@pytest.mark.slow
 def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart(tmp_path):
     settings = {"scheduler": READER_PROCESSES, "store": {"data": str(tmp_path)}}
     parts = "SELECT ?part { ?part :partOf :house }"

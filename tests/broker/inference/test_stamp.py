@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 from pyoxigraph import RdfFormat, Store
 from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_triple
-from support.examples import examples
+from support.examples import examples, slow_after
 from support.stores import EX
 
 from triplewire.broker.config import JournalConfig, StoreConfig
@@ -40,7 +40,7 @@ def start(directory, engine, rules=("rdfs-plus",)):
     return AutomatedBroker(store={"data": str(directory), "engine": engine}, inference={"rules": list(rules)})
 
 
-@pytest.mark.parametrize("seed", range(examples(3)))
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(3))))
 @pytest.mark.hypothesis
 def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, tmp_path):
     rng, asserted, directory, rules = Random(seed), Store(), tmp_path / "data", RDFS_PLUS

@@ -23,6 +23,7 @@ def thawed():
     gc.unfreeze()
 
 
+@pytest.mark.slow
 def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured_step():
     heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(99)
@@ -37,6 +38,7 @@ def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
+@pytest.mark.slow
 def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
     heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(100)
@@ -50,6 +52,7 @@ def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
     assert gc.get_freeze_count() > 0
 
 
+@pytest.mark.slow
 def test_garbage_cycles_are_collected_before_gc_freeze():
     deleted = []
 
@@ -120,6 +123,7 @@ def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
     assert kept["yes"] < 1_000_000 < kept["no"]
 
 
+@pytest.mark.slow
 async def test_periodic_collection_frees_a_cycle_of_long_lived_objects():
     connection, is_freed = asyncio.Event(), asyncio.Event()
     connection.owner = connection

@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 from pyoxigraph import BlankNode, Store
+from support.examples import slow_after
 
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph, translate_query_for_oxigraph
@@ -69,7 +70,7 @@ def evaluate(store, where):
     return Counter(tuple("blank" if isinstance(term, BlankNode) else term for term in row) for row in rows)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", slow_after(2, range(5)))
 def test_lookups_find_the_solutions_of_the_query(seed):
     rng, store, rewritten_count = random.Random(seed), Store(), 0
     triples = [f"{rng.choice(NODES)} {rng.choice(PREDICATES)} {rng.choice([*NODES, 1, 2])} ." for _ in range(12)]

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
+from support.examples import slow_after
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import BrokerError, QueryTooComplex
@@ -195,7 +196,7 @@ def compare_with_general_planner(seed):
     return outcomes
 
 
-@pytest.mark.parametrize("seed", [0, 1, *[pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 10)]])
+@pytest.mark.parametrize("seed", slow_after(2, range(10)))
 def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     outcomes = compare_with_general_planner(seed)
     assert outcomes["accepted"] > EXAMPLES_PER_SEED * 0.3

@@ -43,6 +43,7 @@ def test_large_quad_set_behaves_like_a_builtin_set(kind, steps):
         assert set(large_set) == {quad for quad in seen if quad in large_set} == builtin_set
 
 
+@pytest.mark.slow
 def test_subscriber_receives_each_row_of_a_large_delta_once(fresh_broker):
     query, received = "SELECT ?a ?c { ?a <urn:p> ?b . ?b <urn:q> ?c }", AccumulatedResults()
     joined = "".join(f"<urn:a{n}> <urn:p> _:b{n} . _:b{n} <urn:q> 0{n} . " for n in range(100))

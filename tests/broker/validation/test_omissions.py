@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from support.examples import slow_after
 from support.validation import ValidatingBroker, summarize_results
 
 from triplewire.broker.derived_graphs import REPORT_GRAPH
@@ -64,7 +65,7 @@ def find_results(directory, shapes, data):
     return set(results)
 
 
-@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))])
+@pytest.mark.parametrize("seed", slow_after(4, range(40)))
 def test_skipped_part_adds_no_result(tmp_path, seed):
     generator = random.Random(seed)
     cases = [generate_case(generator, prefix) for prefix in "STUVWXYZ"]

@@ -229,6 +229,7 @@ def test_core_constraints_follow_a_sparql_target(tmp_path):
             assert (broker.list_results(), broker.conforms()) == (expected, not expected), update
 
 
+@pytest.mark.slow
 def test_large_change_checks_all_selected_nodes_again(tmp_path):
     with Broker(tmp_path, SELECTED_SHAPE) as broker:
         broker.change("INSERT DATA { " + " ".join(f":h{n} :watt 500 ; :fuse :f{n} ." for n in range(2100)) + " }")

@@ -251,6 +251,7 @@ def test_term_cache_distinguishes_terms_with_the_same_text_or_value():
         assert encode_term(term) in encode_added_and_removed_rows(delta).decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "length"), [(4 * MAX_CACHED_TERMS, 200), (100, 100_000)])
 def test_term_cache_retains_little_memory(count, length):
     tracemalloc.start()

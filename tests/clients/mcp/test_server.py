@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from mcp.shared.exceptions import MCPError
+from support.examples import slow_after
 
 from tests.support.agents import connect_over_http, connect_over_stdio, run_mcp_server
 from tests.support.running import RunningBroker
@@ -49,7 +50,7 @@ def connected(url):
     return connect
 
 
-@pytest.fixture(params=["stdio", "http"])
+@pytest.fixture(params=slow_after(1, ["http", "stdio"]))
 def either(request, options, connected):
     """Provide such a function for each transport."""
 

@@ -190,6 +190,7 @@ async def test_subscriber_falls_back_to_mqtt_3_1_1_if_server_closes_on_mqtt_5_co
     assert versions[:2] == [5, 4]
 
 
+@pytest.mark.slow
 def test_without_aiomqtt_only_the_mqtt_adapter_fails_to_import_with_an_install_hint():
     blocked = "import sys; sys.modules['aiomqtt'] = None; import triplewire.conf.monitoring"
     program = [sys.executable, "-P", "-c"]

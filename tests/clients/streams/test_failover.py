@@ -244,6 +244,7 @@ def test_consumer_gets_events_through_the_next_tracker_url_if_earlier_ones_are_d
             assert followed.ids == ["e1", "e2"]
 
 
+@pytest.mark.slow
 def test_idle_stream_stays_connected_beyond_the_timeout_for_tracker_responses(kind):
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=0.3)
     with FakeStream() as stream, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:

@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import pytest
 import uvicorn
+from support.examples import slow_after
 from support.loop_control import run_ready_tasks
 from uvicorn.server import ServerState
 
@@ -121,7 +122,7 @@ async def run_random_requests(seed: int, *, has_fast_path: bool):
     return exchanges, len(asgi_paths)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", slow_after(1, range(3)))
 async def test_fast_path_responds_like_the_general_path(seed):
     expected, general_asgi_calls = await run_random_requests(seed, has_fast_path=False)
     actual, fast_asgi_calls = await run_random_requests(seed, has_fast_path=True)

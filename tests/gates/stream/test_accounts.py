@@ -180,6 +180,7 @@ async def test_streaming_publisher_over_its_byte_rate_is_throttled_without_losin
         assert sum(charged) > 15 * 30_000
 
 
+@pytest.mark.slow
 async def test_workers_share_quotas_and_release_them_when_killed():
     limits = {"client_subscriptions": 3, "client_requests_per_s": 1000.0, "address_sockets": 50}
     async with working(authority=FakeAuthority(good=Access("c")), limits=limits) as port:

@@ -140,6 +140,7 @@ def test_preview_requires_the_scope_update(tmp_path):
         assert send_file(secured.http, headers=secured.headers("all")).status_code == 200
 
 
+@pytest.mark.slow
 def test_parquet_is_read_within_the_limits_of_the_process(sparql, tmp_path):
     pa, pq = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
     times = pa.array([1715680800 * 10**9], pa.timestamp("ns", "UTC"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from support.examples import slow_after
 from support.regular_expressions import evaluate_in_broker, evaluate_in_plain_oxigraph, make_pattern, make_texts
 
 from triplewire.broker.sparql.regex.pattern import Pattern
@@ -17,7 +18,7 @@ CHARACTERS = "aaabbA_1٣ .-\néÉ温k\u212a😀"
 CHINESE = "".join(map(chr, range(0x4E00, 0x4F40)))
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 15))])
+@pytest.mark.parametrize("seed", slow_after(1, range(15)))
 def test_results_equal_those_of_plain_oxigraph(seed):
     random = Random(seed)
     compared_count = 0

@@ -151,6 +151,7 @@ def test_different_values_for_one_point_are_reported(url, run, tmp_path):
     assert json.loads((tmp_path / "report.json").read_text())["conflicts"]["observations"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--data=data", "--graph=urn:g", "--chunk-max=500"])
 def test_options_for_quads_are_refused(run, option):
     assert run("--history", "direct", option) == 2

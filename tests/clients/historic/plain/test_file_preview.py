@@ -155,6 +155,7 @@ def test_equal_rows_are_one_reading_and_no_conflict(tmp_path):
     assert (preview.total_readings, preview.conflicts) == (1, None)
 
 
+@pytest.mark.slow
 def test_readings_beyond_the_limit_are_estimated_from_the_size(tmp_path):
     (tmp_path / "data.csv").write_text("t,v\n" + "".join(f"{1700000000 + n},1\n" for n in range(100_000)))
     preview = preview_files(write_mapping(tmp_path, time='formats = ["epoch_s"]'), max_values=10_000)

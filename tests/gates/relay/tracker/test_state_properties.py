@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -169,6 +170,7 @@ TestNodes = TrackerMachine.TestCase
 TestNodes.settings = settings(max_examples=examples(30), stateful_step_count=25, deadline=None)
 
 
+@pytest.mark.slow
 def test_overlay_stays_connected_under_heavy_churn():
     world = TrackerSimulation(seed=3, improve_s=0.0)
     rng = random.Random(3)

@@ -172,6 +172,7 @@ async def test_slow_consumer_is_disconnected_if_the_policy_for_unread_data_is_cl
         await until(lambda: port.server.consumer_count == 1)
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_long_history_is_replayed_with_bounded_buffer():
     async with serving({"history_bytes": 1 << 30}, gate={"unread_bytes": 300_000}) as port:
