@@ -67,6 +67,15 @@ def check_present_sums(url, folder, query):
     assert {row["area"]: int(row["bikes"]) for row in rows} == dict(expected)
 
 
+def check_empty_stations(url, query):
+    """GBFS does not require a capacity, and a station that has left the register keeps its last reading."""
+    update = "INSERT DATA { ex:small a ex:Station ; ex:bikes 0 . ex:closed ex:bikes 0 }"
+    httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
+    stations = {row["station"] for row in get_rows(f"{url}/query", query=query)}
+    assert "http://example.org/small" in stations
+    assert "http://example.org/closed" not in stations
+
+
 def check_past_sums(url, folder, key_query):
     (path,) = (folder / "past").iterdir()
     readings = list(csv.DictReader(io.StringIO(path.read_text(encoding="utf-8"))))
@@ -106,3 +115,4 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
             lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:bikes ?n }'), timeout_s=60
         )
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
+        check_empty_stations(url, tiles["Empty stations"]["sparql"])
