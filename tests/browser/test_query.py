@@ -121,6 +121,7 @@ def test_clicking_a_column_heading_sorts_ascending_then_descending_then_restores
 def test_table_is_one_tab_stop_with_arrow_key_navigation(page):
     run_query(page, "SELECT * { VALUES (?a ?b) { (<urn:a1> <urn:b1>) (<urn:a2> <urn:b2>) } }")
     grid = page.locator(f"{PANEL} .grid")
+    expect(grid.get_by_text("b2")).to_be_visible()
     grid.focus()
     for key, text in (
         ("Enter", "a1"),

@@ -40,7 +40,9 @@ def read_as_after_a_kill(directory):
 
 def delete(*paths):
     for path in paths:
-        shutil.rmtree(path) if path.is_dir() else path.unlink(missing_ok=True)
+        while path.is_dir():  # the disk engine's own threads may add and remove files meanwhile
+            shutil.rmtree(path, ignore_errors=True)
+        path.unlink(missing_ok=True)
 
 
 def list_segments(directory):
@@ -76,7 +78,8 @@ def test_every_update_survives_a_mistake(tmp_path, engine, mistake):
     data, expected = tmp_path / "data", set()
     with open_directory(data, engine) as dataset:
         insert(dataset, expected, 10)
-        shutil.copytree(data, tmp_path / "copy")
+    shutil.copytree(data, tmp_path / "copy")
+    with open_directory(data, engine) as dataset:
         insert(dataset, expected, 10)
         dataset.write_snapshot()
         insert(dataset, expected, 18)
