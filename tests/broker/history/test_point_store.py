@@ -86,6 +86,7 @@ def test_deletion_by_age_keeps_the_value_that_still_held(tmp_path):
     assert read_file(file.path) == [("<urn:changed>", 1, 2), ("<urn:changed>", 3, 4), ("<urn:constant>", 1, 2)]
 
 
+@pytest.mark.slow
 def test_damaged_page_is_reported_when_a_read_finds_it(start, tmp_path):
     broker = start("--data", tmp_path, *VALUES)
     set_value(broker, "a", 1)

@@ -43,6 +43,7 @@ def try_to_set_value(broker, value):
     return HTTP.post(f"{broker.http}/update", content=body, headers={"Content-Type": "application/sparql-update"})
 
 
+@pytest.mark.slow
 def test_every_value_of_a_burst_within_one_request_has_its_own_point(start, tmp_path):
     count_down = f"{PREFIX} DELETE {{ ?s :value ?v }} INSERT {{ ?s :value ?w }} "
     count_down += "WHERE { ?s :value ?v FILTER(?v > 0) BIND(?v - 1 AS ?w) }"

@@ -255,6 +255,7 @@ def test_update_that_exceeds_a_limit_changes_nothing(tmp_path, validation, limit
         assert (len(broker.read_graph()), broker.health["results"], broker.health["over_limit"]) == (1, 1, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "shapes",
     [

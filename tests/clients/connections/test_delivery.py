@@ -12,6 +12,7 @@ import time
 from urllib.parse import urlsplit
 
 import pytest
+from support.examples import slow_after
 from support.faulty_proxy import PAGE, Fault, FaultyProxy
 from support.following import journal
 from support.running import RunningBroker, free_port
@@ -22,7 +23,8 @@ from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri,
 from triplewire.clients.connections.outbox import UpdateOutbox
 
 FAST_RETRIES = ClientSettings(retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001)
-STATUSES = [200, 201, 202, 204, 302, 400, 401, 403, 404, 408, 409, 413, 422, 429, 500, 502, 503, 504, 521]
+# The first seven are of different kinds.
+STATUSES = [200, 204, 302, 400, 401, 429, 502, 201, 202, 403, 404, 408, 409, 413, 422, 500, 503, 504, 521]
 BODIES = [
     PAGE,
     b"",
@@ -55,7 +57,7 @@ def broker_error(status, code):
     return status, {}, json.dumps({"error": code, "error_description": "no", "status_code": status}).encode()
 
 
-@pytest.mark.parametrize("status", STATUSES)
+@pytest.mark.parametrize("status", slow_after(7, STATUSES))
 def test_proxy_error_response_loses_no_update(broker, tmp_path, status):
     name, refusals = create_list(broker.http, f"urn:list:{status}"), []
     faults = [Fault(status, body, forwards) for forwards in (True, False) for body in BODIES]

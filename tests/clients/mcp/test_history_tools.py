@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from support.agents import connect_over_http, run_mcp_server
 from support.value_histories import EX
 
@@ -24,6 +25,7 @@ async def test_agent_lists_histories_and_reads_points_and_groups(recording):
     assert "missing" not in groups
 
 
+@pytest.mark.slow
 async def test_agent_learns_of_a_missing_period(recording):
     with run_mcp_server("--url", recording.follower) as url:
         async with connect_over_http(url) as agent:
