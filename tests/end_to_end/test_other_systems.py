@@ -15,6 +15,7 @@ from urllib.parse import quote
 import httpx
 import psutil
 import pytest
+from support.processes import has_exited
 from support.raw import RawHttpConnection
 from support.readers import EX, WORST, ring, watch_for_work
 from support.running import RunningBroker
@@ -43,12 +44,6 @@ def query(broker, text):
     return httpx.post(f"{broker.http}/query", data={"query": f"PREFIX : <{EX}> {text}"}, timeout=60)
 
 
-def has_exited(process):
-    with contextlib.suppress(psutil.NoSuchProcess):
-        return process.status() == psutil.STATUS_ZOMBIE
-    return True
-
-
 @pytest.mark.slow
 def test_macos_broker_raises_its_file_limit_and_limits_the_memory_of_queries(macos):
     assert psutil.Process(macos.process.pid).rlimit(psutil.RLIMIT_NOFILE)[0] > 256
@@ -68,7 +63,7 @@ def test_macos_reader_inherits_no_files_and_ends_with_a_killed_broker(macos, kin
             raw.send(f"GET /query?query={quote(f'PREFIX : <{EX}> {WORST[kind]}')} HTTP/1.1\r\nHost: x\r\n\r\n")
             wait_until(is_working)
             macos.process.kill()
-            wait_until(lambda: has_exited(reader))
+            wait_until(lambda: has_exited(reader.pid))
     finally:
         with contextlib.suppress(psutil.NoSuchProcess):
             reader.kill()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import csv
 import os
-import signal
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -97,7 +96,7 @@ def test_csv_import_completes_after_spark_driver_and_executor_are_killed_during_
             since = time.time()  # the first run may have left temporary folders behind
             wait_for(lambda: is_writing_parts(tmp_path / "state", since) or process.poll() is not None)
             assert process.poll() is None
-            os.kill(find_spark_executors(process.pid)[0], signal.SIGKILL)
+            find_spark_executors(process.pid)[0].kill()
             errors = process.communicate(timeout=TIMEOUT_S)[1]
             assert process.returncode == 0, errors
         assert dump_default_graph(broker.http) == expected

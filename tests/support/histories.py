@@ -12,6 +12,7 @@ import httpx
 
 from . import preloaded
 from .book_blocks import parse_fenced_blocks
+from .processes import find_children
 from .spark import SMALL_JOBS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -76,29 +77,7 @@ def run_history_in_background(folder, *arguments):
 
 def find_spark_executors(pid):
     """Return the Spark executor processes that descend from a process."""
-    return [child for child in _find_descendants(pid) if "CoarseGrainedExecutorBackend" in _read_command_line(child)]
-
-
-def _find_descendants(pid):
-    parents = {}
-    for folder in Path("/proc").iterdir():
-        if folder.name.isdigit():
-            try:
-                parents[int(folder.name)] = int((folder / "stat").read_text().rpartition(")")[2].split()[1])
-            except OSError:  # it has ended
-                continue
-    found, new = set(), {pid}
-    while new:
-        new = {child for child, parent in parents.items() if parent in new} - found
-        found |= new
-    return sorted(found)
-
-
-def _read_command_line(pid):
-    try:
-        return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace")
-    except OSError:
-        return ""
+    return find_children(pid, "CoarseGrainedExecutorBackend", recursive=True)
 
 
 def dump_default_graph(url):

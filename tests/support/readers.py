@@ -131,7 +131,7 @@ def children():
     """List the child processes of this process, including zombies."""
     found = set()
     for task in Path("/proc/self/task").iterdir():
-        with contextlib.suppress(FileNotFoundError):  # a thread that ended meanwhile
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread that ended meanwhile
             found |= {int(pid) for pid in (task / "children").read_text().split()}
     return found
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import psutil
 
+from .processes import find_children
 from .running_program import RunningProgram, start_program
 
 
@@ -73,12 +74,7 @@ class RunningBroker(RunningProgram):
 
     def list_children(self, module: str) -> list[psutil.Process]:
         """Return the broker's living child processes whose command line names a module."""
-        children = []
-        for child in psutil.Process(self.process.pid).children():
-            with contextlib.suppress(psutil.NoSuchProcess):  # it has just ended, or is a zombie
-                if module in " ".join(child.cmdline()):
-                    children.append(child)
-        return children
+        return find_children(self.process.pid, module)
 
 
 @dataclass

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pyoxigraph
 import pytest
+from support.processes import has_exited
 from support.readers import Answering, children, deadline, quad, wanted, watch_for_work
 from support.waiting import wait_until
 
@@ -175,14 +176,7 @@ def test_reader_processes_exit_when_the_broker_is_killed_even_during_a_query(kin
             wait_until(watch_for_work(pid))
         finally:
             broker.kill()
-    wait_until(lambda: not is_running(pid))
-
-
-def is_running(pid):
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
+    wait_until(lambda: has_exited(pid))
 
 
 def test_exit_status_is_described_by_signal_name_or_number():

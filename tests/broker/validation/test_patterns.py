@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from random import Random
 
-import psutil
 import pytest
 from pyoxigraph import Literal
 from support.automation import READER_PROCESSES
+from support.processes import find_children
 from support.validation import ValidatingBroker
 
 from triplewire.broker.errors import DeadlineExceeded
@@ -23,8 +24,7 @@ def shape_for_names(pattern):
 
 
 def list_matching_processes():
-    children = psutil.Process().children(recursive=True)
-    return [child for child in children if child.status() != "zombie" and "regex.process" in " ".join(child.cmdline())]
+    return find_children(os.getpid(), "regex.process", recursive=True)
 
 
 @pytest.mark.parametrize("pattern", [r"^\w{1,20}$", r"^[\w.-]{1,64}$", r"^\p{L}{1,40}$", "^.{0,1000}$"])

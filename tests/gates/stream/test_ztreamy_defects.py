@@ -189,7 +189,7 @@ def owners(broker, clients):
     """Return the ID of the broker process that holds each client's connection."""
     main = psutil.Process(broker.process.pid)
     results = {}
-    for process in (main, *main.children()):
+    for process in (main, *broker.list_children("triplewire.gates.stream.workers.worker")):
         for connection in process.net_connections(kind="tcp"):
             if connection.raddr:
                 results[connection.raddr.port] = process.pid

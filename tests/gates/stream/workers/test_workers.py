@@ -8,9 +8,9 @@ import os
 import signal
 import sys
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import pytest
+from support.processes import has_exited
 from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
@@ -270,15 +270,8 @@ async def test_workers_exit_when_main_process_is_killed():
     assert len(pids) == 2
     main.kill()
     await main.wait()
-    await until(lambda: not any(map(_is_alive, pids)))
+    await until(lambda: all(map(has_exited, pids)))
     await main.communicate()  # The workers shared its stdout.
-
-
-def _is_alive(pid):
-    try:
-        return b"stream.workers.worker" in Path(f"/proc/{pid}/cmdline").read_bytes()
-    except FileNotFoundError:
-        return False
 
 
 async def test_closing_pool_ends_responses_and_processes():
