@@ -31,7 +31,10 @@ _INTRODUCTION = """# Settings
 4. the environment: `TRIPLEWIRE_SCHEDULER__QUEUE_SIZE=10`
 5. the command line: `--set scheduler.queue_size=10`
 
-`triplewire config --config FILE --effective` prints the values in effect.
+`triplewire config --config FILE --effective` prints the values in effect. It hides the logins in URLs, and a feed's
+query and headers. Read the result before you share it: a key in the path of a URL, or in an output's URL or headers,
+is printed as it is.
+
 An unknown setting or an invalid value prevents startup.
 The sections that are marked *Reloads* [change in a running broker](../run/reload.md); the others need a restart.
 Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second."""
