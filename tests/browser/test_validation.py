@@ -13,7 +13,7 @@ from browser.actions import choose_file, click_button, post_update, row_count, s
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
 from support.building import LONG_TIMEOUTS, SODA, find_soda_hall_files
-from support.pages import open_page
+from support.pages import long_expect_timeouts, open_page
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.stores import EX
@@ -362,6 +362,7 @@ def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_pat
     with (
         run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", *LONG_TIMEOUTS) as broker,
         open_page(browser, broker.http, "update") as page,
+        long_expect_timeouts(),
     ):
         httpx.post(
             f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}, timeout=300
@@ -389,6 +390,7 @@ def test_soda_hall_shows_the_violations_of_brick(browser, axe):
     with (
         run_broker(f"validation.shapes={schema}", "validation.skip_unsupported=true", *LONG_TIMEOUTS) as broker,
         open_page(browser, broker.http, "update") as page,
+        long_expect_timeouts(),
     ):
         for path in (schema, building):
             httpx.post(

@@ -22,8 +22,18 @@ CHROMIUM_FLAGS = [
     "--disable-sync",
 ]
 
-# The default of 5 s is too short for a busy machine.
-expect.set_options(timeout=30_000)
+EXPECT_TIMEOUT_MS = 30_000  # the default of 5 s is too short for a busy machine
+expect.set_options(timeout=EXPECT_TIMEOUT_MS)
+
+
+@contextmanager
+def long_expect_timeouts():
+    """Let `expect` wait as long as a broker with `LONG_TIMEOUTS` may take for a query on a large dataset."""
+    expect.set_options(timeout=300_000)
+    try:
+        yield
+    finally:
+        expect.set_options(timeout=EXPECT_TIMEOUT_MS)
 
 
 @contextmanager
