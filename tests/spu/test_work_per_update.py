@@ -164,17 +164,21 @@ def count_calls(action):
 
 
 def count_calls_of_replacement(core, sensors, graph_pattern="{}"):
-    """Return the number of calls for an update that gives sensors the value 1 instead of 0, after a warm-up."""
+    """Return the number of calls for an update that gives sensors the value 1 instead of 0.
+
+    The result is the minimum of several updates. The first one fills caches, and any one can include occasional work:
+    a metric sums its pending amounts, or the garbage collector runs finalizers.
+    """
 
     def replace(old, new):
         quads = [" ".join(graph_pattern.format(f":s{n} :v {value} .") for n in sensors) for value in (old, new)]
         assert core.update("DELETE DATA {{ {} }} ; INSERT DATA {{ {} }}".format(*quads))
 
-    replace(0, 1)
-    replace(1, 0)
-    calls = count_calls(lambda: replace(0, 1))
-    replace(1, 0)
-    return calls
+    counts = []
+    for _ in range(5):
+        counts.append(count_calls(lambda: replace(0, 1)))
+        replace(1, 0)
+    return min(counts)
 
 
 @pytest.mark.parametrize(
