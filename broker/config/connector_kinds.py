@@ -1,7 +1,7 @@
 """The table of the kinds of connectors. A further kind needs a row here, and a module in `gates/connectors`.
 
 That module has the function `create_source` if the kind has inputs, and `create_sink` if it has outputs. It is imported
-only if the settings use the kind (`gates/connectors/transports.py`). A webhook's sink is built directly, because it
+only if the settings use the kind (`gates/connectors/kinds.py`). A webhook's sink is built directly, because it
 also needs the variables of the query. If the kind's inputs need a subclass of `InputConnector`, the module names it as
 `INPUT_CLASS`.
 """
@@ -33,11 +33,13 @@ class ConnectorKind:
     has_keys: bool = False
 
 
-MQTT = ConnectorKind("MQTT", "mqtt", ("mqtt", "mqtts"), extra="mqtt", has_topics=True)
-KAFKA = ConnectorKind("Kafka", "kafka", ("kafka", "kafka+ssl"), extra="kafka", has_topics=True, has_keys=True)
-WEBHOOK = ConnectorKind("webhook", "webhook", ("http", "https"))
-FEED = ConnectorKind("polled", "feed", ("http", "https"))
-POST = ConnectorKind("posted", "post_input")  # selected by the setting `receive`
+MQTT = ConnectorKind("MQTT", "transports.mqtt", ("mqtt", "mqtts"), extra="mqtt", has_topics=True)
+KAFKA = ConnectorKind(
+    "Kafka", "transports.kafka", ("kafka", "kafka+ssl"), extra="kafka", has_topics=True, has_keys=True
+)
+WEBHOOK = ConnectorKind("webhook", "transports.webhook", ("http", "https"))
+FEED = ConnectorKind("polled", "inputs.feed", ("http", "https"))
+POST = ConnectorKind("posted", "inputs.post_input")  # selected by the setting `receive`
 
 INPUT_KINDS = (MQTT, KAFKA, FEED, POST)
 OUTPUT_KINDS = (WEBHOOK, MQTT, KAFKA)

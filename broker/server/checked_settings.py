@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from triplewire.broker.history.definition import HistoryDefinition
     from triplewire.broker.inference.rules import Rule
     from triplewire.broker.validation.reader import LoadedShapes
-    from triplewire.gates.connectors.template import MessageToUpdateConverter
+    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 
 
 @dataclass(slots=True)
@@ -152,8 +152,8 @@ class _SettingsChecker:
         self._digests.add(f"history.{name}", definition.settings, sparql=[definition.settings.query])
 
     def _check_output(self, name: str, output: OutputConfig) -> None:
-        from triplewire.gates.connectors.query_variables import QueryVariables
-        from triplewire.gates.connectors.transports import check_sink
+        from triplewire.gates.connectors.kinds import check_sink
+        from triplewire.gates.connectors.outputs.query_variables import QueryVariables
 
         path = f"outputs.{name}"
         query = load_configured_query(path, output)
@@ -167,8 +167,8 @@ class _SettingsChecker:
         check_sink(path, output, variables)
 
     def _load_input(self, name: str, input_: InputConfig) -> None:
-        from triplewire.gates.connectors.template import MessageToUpdateConverter
-        from triplewire.gates.connectors.transports import check_source
+        from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+        from triplewire.gates.connectors.kinds import check_source
 
         path = f"inputs.{name}"
         with self._problems.collect():
@@ -207,7 +207,7 @@ def _check_namespaces(config: Config) -> None:
 
 def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> list[object]:
     """Return all that an input takes from its JSAP file, as a value for JSON."""
-    from triplewire.gates.connectors.configured_update import load_configured_update
+    from triplewire.gates.connectors.conversion.configured_update import load_configured_update
 
     profile, update_id = load_configured_update(path, input_, config)
     entry = profile.updates[update_id]

@@ -277,8 +277,8 @@ def _repair_side_file(file: SideFile) -> Iterator[str]:
 
 def _recreate_input_state(path: Path) -> bool:
     """Create an empty state with the input's previous client ID, and return whether that ID is known."""
-    from triplewire.gates.connectors.copies import read_noted_client_id
-    from triplewire.gates.connectors.input_state import InputConnectorStateFile
+    from triplewire.gates.connectors.state.copies import read_noted_client_id
+    from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
     if client_id := read_noted_client_id(path):
         InputConnectorStateFile(path, client_id=client_id).close()

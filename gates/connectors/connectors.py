@@ -28,20 +28,22 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.gates.connectors.inputs.changes import describe_connection
+from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
+from triplewire.gates.connectors.inputs.post import Post, PostOutcome, read_secret_hashes
+from triplewire.gates.connectors.outputs.output import OutputConnector
 from triplewire.gates.sparql.update import WriteExecutor
 
-from .changes import describe_connection
-from .factory import ConnectorFactory, JournaledKeyExecutor
+from .factory import ConnectorFactory
 from .names import SECTIONS, ConnectorName, list_configured_connectors
-from .output import OutputConnector
-from .post import Post, PostOutcome, read_secret_hashes
 from .stored_states import OrphanedState, StoredStates
 
 if TYPE_CHECKING:
-    from .input import InputConnector
+    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+    from triplewire.gates.connectors.inputs.input import InputConnector
+    from triplewire.gates.connectors.inputs.retry import SetAsideRetrier
+
     from .leader_connectors import LeaderConnectors
-    from .retry import SetAsideRetrier
-    from .template import MessageToUpdateConverter
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -177,7 +179,7 @@ class Connectors:
 
     async def apply_post(self, post: Post) -> PostOutcome:
         """Apply a posted message on this broker. Raise `BrokerError` if it is refused, or its input does not run."""
-        from .post_input import PostInput
+        from triplewire.gates.connectors.inputs.post_input import PostInput
 
         self.get_post_settings(post.input_name)
         connector = self._input_connectors.get(post.input_name)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,23 +10,20 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import WEBHOOK
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import IdempotencyKeyOutOfOrder
-from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.broker.runtime.shared_state import StateSession
-from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
+from triplewire.gates.connectors.outputs.output import OutputConnector
+from triplewire.gates.connectors.outputs.sink import OutputSink
+from triplewire.gates.connectors.state.copies import write_origin_note
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .copies import write_origin_note
-from .input_state import InputConnectorStateFile
-from .output import OutputConnector
-from .sink import OutputSink
-from .transports import create_sink, create_source, find_input_class
+from .kinds import create_sink, create_source, find_input_class
 
 if TYPE_CHECKING:
-    from .event_queue import UndeliveredEventQueue
-    from .input import InputConnector
-    from .template import MessageToUpdateConverter
+    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+    from triplewire.gates.connectors.inputs.input import InputConnector
+    from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 
 
 class ConnectorFactory:
@@ -60,7 +56,7 @@ class ConnectorFactory:
         self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
     ) -> OutputConnector:
         """Create an output without running it. Raise `ConfigError` or `StoreError` if a file cannot be used."""
-        from .query_variables import QueryVariables
+        from triplewire.gates.connectors.outputs.query_variables import QueryVariables
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = load_configured_query(path, config)
@@ -69,7 +65,7 @@ class ConnectorFactory:
             variables.check_selected(path, {config.key: "key"})
         sink: OutputSink
         if config.kind is WEBHOOK:
-            from .webhook import WebhookSink
+            from triplewire.gates.connectors.transports.webhook import WebhookSink
 
             sink = webhook = WebhookSink(path, source, config, variables.names)
             variables.check_selected(path, webhook.template_variables)
@@ -87,7 +83,7 @@ class ConnectorFactory:
         state_path: Path | None,
         session: StateSession | None,
     ) -> UndeliveredEventQueue:
-        from .event_queue import UndeliveredEventQueue
+        from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 
         if state_path is None and (queue := self._kept_queues.pop(name, None)) is not None:
             queue.configure(config, template_variables)
@@ -98,7 +94,7 @@ class ConnectorFactory:
         self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
     ) -> InputConnector:
         """Create an input without running it. Raise `ConfigError` or `StoreError` if a file cannot be used."""
-        from .template import MessageToUpdateConverter
+        from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 
         path = f"inputs.{name}"
         if name not in self.message_converters:  # only once, because it logs warnings about the settings
@@ -114,19 +110,3 @@ class ConnectorFactory:
             config,
             recognizes_keys=not self._config.store.query_endpoint,
         )
-
-
-class JournaledKeyExecutor:
-    """A `WriteExecutor` that has the keys of an input written to the journal even if an update changes nothing."""
-
-    def __init__(self, writes: WriteExecutor) -> None:
-        self._writes = writes
-
-    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        """Apply an update, or raise `BrokerError`."""
-        assert isinstance(request, Update)
-        update = replace(request, request_digest=request.request_digest or BROKER_REQUEST_FINGERPRINT)
-        try:
-            return await self._writes.submit(update, bulk=bulk)
-        except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
-            return UpdateResult(was_already_applied=True)

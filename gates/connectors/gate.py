@@ -9,13 +9,13 @@ from dataclasses import asdict
 from typing import Any
 
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, NotFound
+from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS, SetAsideMessage
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
 from .connectors import Connectors
 from .fingerprints import compute_fingerprints
 from .names import CONNECTORS_URL_PATH, ConnectorName
-from .set_aside import ALL_NUMBERS, SetAsideMessage
 
 METHODS = ("GET", "POST", "DELETE", "OPTIONS")
 _NUMBER_PATTERN = re.compile(r"[0-9]{1,18}")

@@ -25,14 +25,14 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.wire.mqtt_topics import filters_overlap
+from triplewire.gates.connectors.state.copies import NOTE_SUFFIX, find_running_original
+from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.state.shared_tables import ConnectorSession
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .copies import NOTE_SUFFIX, find_running_original
-from .event_queue import UndeliveredEventQueue
 from .fingerprints import FEED_ID_PREFIX, identify_feed
-from .input_state import InputConnectorStateFile
 from .names import SECTIONS, ConnectorName, list_configured_connectors
-from .shared_tables import ConnectorSession
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,7 +245,7 @@ class StoredStates:
         ]
 
     def _inspect_output(self, place: _Place, newcomers: list[ConnectorName]) -> tuple[str, list[ConnectorName]]:
-        from .query_variables import QueryVariables
+        from triplewire.gates.connectors.outputs.query_variables import QueryVariables
 
         session = self._open_session(place.name)
         with closing(UndeliveredEventQueue(place.path, OutputConfig(), session=session)) as queue:

@@ -50,9 +50,8 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "broker.history": ("broker.journal", "broker.store", "spu"),
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
-    "gates.connectors.configured_update": ("broker.update", "jsap"),  # checks an update before any message arrives
-    "gates.connectors.combined_update": ("broker.update.split",),  # these two pass terms to prepared updates
-    "gates.connectors.prepared_template": ("broker.update.split", "jsap"),
+    # Checks an update before any message arrives, and passes terms to prepared updates
+    "gates.connectors.conversion": ("broker.update", "gates.connectors.message", "jsap"),
     "gates.history": ("broker.engine", "broker.history", "gates", "spu.analysis.clock"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (

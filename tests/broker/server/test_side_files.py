@@ -28,8 +28,8 @@ from triplewire.broker.security.sessions import load_session_key
 from triplewire.broker.server.backup import BrokerFileCopier
 from triplewire.broker.server.side_files import repair_files
 from triplewire.clients import cli
-from triplewire.gates.connectors.event_queue import UndeliveredEventQueue
-from triplewire.gates.connectors.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.stream.history.file import HistoryFile
 
 SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, snapshots_kept=1, fsync="never")

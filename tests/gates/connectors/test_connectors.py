@@ -68,8 +68,8 @@ async def test_missing_kafka_or_mqtt_library_error_names_the_pip_extra_to_instal
     for name in [*sys.modules]:
         if name.startswith(
             (
-                "triplewire.gates.connectors.kafka",
-                "triplewire.gates.connectors.mqtt",
+                "triplewire.gates.connectors.transports.kafka",
+                "triplewire.gates.connectors.transports.mqtt",
                 "triplewire.clients.mqtt",
             )
         ):

@@ -1,0 +1,1 @@
+"""Inputs, which apply each message exactly once or set it aside."""

@@ -1,0 +1,26 @@
+"""Recording an input's idempotency keys in the journal, so that they survive a restart or a takeover."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from triplewire.broker.errors import IdempotencyKeyOutOfOrder
+from triplewire.broker.model import CoreRequest, Update, UpdateResult
+from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
+from triplewire.gates.sparql.update import WriteExecutor
+
+
+class JournaledKeyExecutor:
+    """A `WriteExecutor` that has the keys of an input written to the journal even if an update changes nothing."""
+
+    def __init__(self, writes: WriteExecutor) -> None:
+        self._writes = writes
+
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
+        """Apply an update, or raise `BrokerError`."""
+        assert isinstance(request, Update)
+        update = replace(request, request_digest=request.request_digest or BROKER_REQUEST_FINGERPRINT)
+        try:
+            return await self._writes.submit(update, bulk=bulk)
+        except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
+            return UpdateResult(was_already_applied=True)

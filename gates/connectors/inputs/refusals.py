@@ -1,0 +1,130 @@
+"""The refusals of an input: which errors count as one, how they are logged, and when they become a health problem.
+
+A *refusal* is the decision not to apply a message, because the message is invalid or its update keeps failing. The
+input sets such a message aside (`set_aside.py`), and continues with the next one.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import deque
+from http import HTTPStatus
+from itertools import islice
+
+from triplewire.broker.errors import BrokerError, EndpointError, Overloaded, RequestError, StoreError
+from triplewire.gates.connectors.state.set_aside import Refusal, SetAsideSummary
+
+log = logging.getLogger("triplewire.gates.connectors")
+
+# A follower gets each error of its leader as a `RequestError`, so only the status and the code tell the cause.
+_STATUSES_OF_BROKER_TROUBLE = {
+    HTTPStatus.UNAUTHORIZED,
+    HTTPStatus.FORBIDDEN,
+    HTTPStatus.REQUEST_TIMEOUT,
+    HTTPStatus.BAD_GATEWAY,
+}
+_RECENT_MESSAGE_COUNT = 100
+_MIN_ALARMING_REFUSALS = 5  # among the few messages just after a start, fewer may be chance
+_ALARMING_CONSECUTIVE_REFUSALS = 10
+_ALWAYS_LOGGED_REFUSALS = 5
+_LOG_INTERVAL_S = 60.0
+
+
+def is_broker_trouble(error: Exception) -> bool:
+    """Return whether an update failed for a reason that has nothing to do with its message, and must be retried."""
+    return isinstance(error, Overloaded | StoreError | EndpointError) or (
+        isinstance(error, BrokerError)
+        and (error.status in _STATUSES_OF_BROKER_TROUBLE or error.code == StoreError.code)
+    )
+
+
+def is_message_fault(error: Exception) -> bool:
+    """Return whether an update failed because of its message, so that a retry would fail too.
+
+    Rule out `is_broker_trouble` first. An error such as 401 satisfies both functions, and must be retried.
+    """
+    return isinstance(error, RequestError) and error.status < HTTPStatus.INTERNAL_SERVER_ERROR
+
+
+def describe_refusal(error: Exception) -> str:
+    """Return the reason for a refusal, as a short text that can be stored."""
+    reason = error.description if isinstance(error, RequestError) else repr(error)
+    return reason[:300].encode(errors="backslashreplace").decode()  # JSON can contain lone surrogates
+
+
+class RefusalMonitor:
+    """The statistics and the log of one input's refusals.
+
+    With `reports_last_refusal`, it is a problem whenever the last message was refused. That suits a feed, which sends
+    no further message for as long as it has the same document.
+    """
+
+    def __init__(self, input_name: str, max_set_aside_bytes: int, *, is_persistent: bool) -> None:
+        self.refused_count = 0
+        self.last_refusal = ""
+        self.reports_last_refusal = False
+        self._input_name = input_name
+        self.max_set_aside_bytes = max_set_aside_bytes
+        self._is_persistent = is_persistent
+        self._recent_outcomes: deque[bool] = deque(maxlen=_RECENT_MESSAGE_COUNT)  # True for a refusal
+        self._next_log_at = 0.0
+
+    @property
+    def is_refusing_most(self) -> bool:
+        """Whether the input has refused most of its recent messages, or all of the last few."""
+        outcomes = self._recent_outcomes
+        if sum(islice(reversed(outcomes), _ALARMING_CONSECUTIVE_REFUSALS)) == _ALARMING_CONSECUTIVE_REFUSALS:
+            return True
+        return sum(outcomes) >= max(_MIN_ALARMING_REFUSALS, len(outcomes) // 2 + 1)
+
+    def record_outcome(self, *, is_refused: bool) -> None:
+        """Count a processed message among the recent ones. Call this in the order of the messages."""
+        self._recent_outcomes.append(is_refused)
+
+    def forget_outcomes(self) -> None:
+        """Clear the recent outcomes, so that `is_refusing_most` ignores the refusals that have been dealt with."""
+        self._recent_outcomes.clear()
+
+    def record_refusal(self, refusal: Refusal) -> None:
+        """Count a refusal. Log the first few, and then one a minute, since a device keeps repeating its mistake."""
+        self.refused_count += 1
+        self.last_refusal = f"{refusal.message.topic:.200}: {refusal.reason}"
+        if self.refused_count <= _ALWAYS_LOGGED_REFUSALS or time.monotonic() >= self._next_log_at:
+            self._next_log_at = time.monotonic() + _LOG_INTERVAL_S
+            log.warning(
+                "the input %s refused the message %r of %s (%d so far)",
+                self._input_name,
+                refusal.message.body[:100],
+                self.last_refusal,
+                self.refused_count,
+            )
+
+    def describe_problem(self, summary: SetAsideSummary) -> str:
+        """Return what is wrong with the input's refused messages and what to do, or an empty string."""
+        name = self._input_name
+        facts = []
+        if self.is_refusing_most:
+            facts.append(f"most of the recent messages were refused, the last on {self.last_refusal}")
+        elif self._has_unresolved_last_refusal(summary):
+            facts.append(f"the current document was refused ({self.last_refusal or 'before the start'})")
+        if not self.max_set_aside_bytes and not summary.message_count:
+            return "".join(facts)
+        if summary.dropped_count:
+            facts.append(f"{summary.dropped_count} refused messages were lost because set_aside_bytes was reached")
+        elif summary.size_bytes > self.max_set_aside_bytes // 2:
+            facts.append("refused messages fill more than half of set_aside_bytes")
+        if not facts and not summary.has_urgent_messages:
+            return ""
+        discard = f"`triplewire connectors discard {name} --all`"
+        if not summary.message_count:
+            return "; ".join([*facts, f"{discard} ends this report"])
+        remedy = f"correct the cause and run `triplewire connectors retry {name}`, then {discard} for the rest"
+        if self._has_unresolved_last_refusal(summary) and not summary.has_urgent_messages:
+            remedy = f"correct the feed, or the settings and reload; {discard} deletes those that remain"
+        place = "" if self._is_persistent else " in memory, where a restart loses them"
+        return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
+
+    def _has_unresolved_last_refusal(self, summary: SetAsideSummary) -> bool:
+        is_last_refused = self.reports_last_refusal and bool(self._recent_outcomes) and self._recent_outcomes[-1]
+        return is_last_refused and bool(summary.message_count or not self.max_set_aside_bytes)

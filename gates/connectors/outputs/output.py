@@ -1,0 +1,241 @@
+"""An output: changes in a query's results are queued in a file, and delivered from there to a receiver in order.
+
+Queuing and delivery do not wait for each other. An unavailable receiver costs only disk space. When the queue
+is full, the subscription ends, and all changes until the queue has capacity again are coalesced into one.
+
+An event that the receiver will never accept must not block the later ones. It is split if it is too large and
+has several rows, and set aside otherwise.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import Overloaded, StoreError
+from triplewire.broker.model import Notification, Query
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange
+from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
+from triplewire.gates.subscribers.internal_subscription import InternalSubscription
+
+from .sink import (
+    EventDeliveryError,
+    EventRejectedError,
+    EventTooLargeError,
+    EventUnsendableError,
+    OutputSink,
+    ReceiverPermanentlyGoneError,
+)
+
+log = logging.getLogger("triplewire.gates.connectors")
+
+_T = TypeVar("_T")
+_SHUTDOWN_GRACE_S = 2.0  # time to wait for the receiver's response at shutdown
+_SHARING_INTERVAL_S = 1.0  # bounds the time for which a replaced writer keeps sending
+_MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
+
+
+class OutputConnector(InternalSubscription):
+    """A connector that subscribes to a query and sends the changes in its results to a webhook, MQTT or Kafka."""
+
+    def __init__(
+        self,
+        name: str,
+        query: Query,
+        queue_and_sink: tuple[UndeliveredEventQueue, OutputSink],
+        scheduler: Scheduler,
+        limits: LimitsConfig,
+    ) -> None:
+        """Create an output that stores events in a queue and delivers them to a sink."""
+        super().__init__(f"the output {name}", query, scheduler, limits)
+        self.sent_event_count = 0  # events
+        self.dead_letter_count = 0
+        self._last_dead_letter_description = ""
+        self._consecutive_rejection_count = 0  # of the oldest queued event
+        self.is_receiver_permanently_gone = False
+        self._delivery_error = ""
+        self._undelivered_events, self._sink = queue_and_sink
+        self._events_queued_signal = asyncio.Event()
+        self._queue_has_room_signal = asyncio.Event()
+        self._queue_has_room_signal.set()
+        self._backoff = Backoff()
+        self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
+        self._share_again_at = 0.0
+        self._delivery_task: asyncio.Task[None] | None = None
+        self._is_delivery_stopped = self._keeps_queue = False
+        self._queue_file_executor = ThreadPoolExecutor(1, f"output {name}")
+
+    def health(self) -> dict[str, Any]:
+        """Return the numbers of sent, queued and undeliverable events, and the current error, for `/health`."""
+        return {
+            "sent": self.sent_event_count,
+            "waiting": self._undelivered_events.event_count,
+            "waiting_bytes": self._undelivered_events.queued_bytes,
+            "set_aside": self.dead_letter_count,
+            "last_set_aside": self._last_dead_letter_description,
+            "trouble": self._delivery_error or self.last_error,
+        }
+
+    async def run(self) -> None:
+        """Run the subscription and the delivery loop until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(super().run())
+            self._delivery_task = tasks.create_task(self._run_delivery_loop())
+
+    async def stop_delivery(self) -> None:
+        """Send nothing more, after a short wait for the message in flight. Changes are still queued."""
+        self._is_delivery_stopped = True
+        if self._delivery_task is not None:
+            self._delivery_task.cancel()
+            await asyncio.wait({self._delivery_task})
+
+    def keep_queue(self) -> UndeliveredEventQueue:
+        """Return the queue, which `close` then leaves open for another output."""
+        self._keeps_queue = True
+        return self._undelivered_events
+
+    async def close(self) -> None:
+        """Close the sink and the queue file. Undelivered events are sent by the next run."""
+        await self._sink.close()
+        # In either case, this waits for the thread's earlier work.
+        await self._run_on_queue_file_thread(lambda: None if self._keeps_queue else self._undelivered_events.close())
+        self._queue_file_executor.shutdown(wait=False)
+
+    async def wait_for_room_for_results(self) -> None:
+        """Wait until the queue has capacity for more events."""
+        await self._queue_has_room_signal.wait()
+
+    async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
+        """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
+        await self._run_on_queue_file_thread(
+            lambda: self._undelivered_events.enqueue_result_changes(
+                [QueryResultsChange.from_notification(notification) for notification, _ in notifications]
+            )
+        )
+        self._events_queued_signal.set()
+        if self._undelivered_events.is_full:
+            self._queue_has_room_signal.clear()
+            raise Overloaded(
+                f"{self._undelivered_events.queued_bytes:,} bytes are queued; changes are coalesced until half of "
+                "them are sent"
+            )
+
+    async def _run_delivery_loop(self) -> None:
+        while not (self.is_receiver_permanently_gone or self._is_delivery_stopped):
+            self._events_queued_signal.clear()
+            wait_s = 0.0
+            try:
+                while events := await self._run_on_queue_file_thread(
+                    lambda: self._undelivered_events.peek(self._sink.max_batch_size)
+                ):
+                    await self._share_next_events()
+                    # A shutdown between sending and dropping the events would send them twice.
+                    await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
+            except ReceiverPermanentlyGoneError as error:
+                self._record_delivery_failure(f"{error}; nothing more is sent until the next reload or restart", 0.0)
+                self.is_receiver_permanently_gone = True
+            except EventDeliveryError as error:
+                wait_s = self._record_delivery_failure(str(error), error.retry_after_s)
+            except (StoreError, Overloaded) as error:
+                wait_s = self._record_delivery_failure(error.description, 0.0)
+            if wait_s:
+                await asyncio.sleep(wait_s)
+            else:
+                await self._events_queued_signal.wait()
+
+    async def _share_next_events(self) -> None:
+        """Wait until the next writer on Kafka would repeat the oldest events with the same IDs.
+
+        One commit covers many requests to a webhook. A sink that takes batches gets a commit before each, because the
+        Kafka sink recognizes only a repetition of its last batch.
+        """
+        if self._sink.max_batch_size > 1 or not self._shared_event_count or time.monotonic() >= self._share_again_at:
+            event_count = self._undelivered_events.event_count
+            started_at = time.monotonic()
+            await self._undelivered_events.wait_until_shared()
+            self._shared_event_count = event_count
+            self._share_again_at = started_at + _SHARING_INTERVAL_S
+        self._shared_event_count -= 1
+
+    async def _send_events(self, events: list[OutputEvent]) -> None:
+        try:
+            await self._sink.send(events)
+        except EventDeliveryError as error:
+            self._shared_event_count = 0  # the event may be split into new ones
+            if error.first_unconfirmed_event is not None and (count := events.index(error.first_unconfirmed_event)):
+                await self._record_delivery(events[:count])
+            self._consecutive_rejection_count = (
+                self._consecutive_rejection_count + 1 if isinstance(error, EventRejectedError) else 0
+            )
+            if error.first_unconfirmed_event is None or not await self._split_or_dead_letter_event(
+                error.first_unconfirmed_event, error
+            ):
+                raise
+            self._consecutive_rejection_count = 0
+        else:
+            await self._record_delivery(events)
+
+    async def _split_or_dead_letter_event(self, event: OutputEvent, error: EventDeliveryError) -> bool:
+        """Split a rejected event, or move it to the dead-letter file, if `error` calls for that.
+
+        Return whether the queue changed.
+        """
+        config = self._undelivered_events.config
+        is_final = (
+            isinstance(error, EventTooLargeError | EventUnsendableError)
+            or 0 < config.rejections <= self._consecutive_rejection_count
+        )
+        if error.event_may_be_too_large:
+            # The event may have been queued before `message_bytes` was lowered.
+            max_bytes = config.message_bytes
+            if isinstance(error, EventTooLargeError) and error.max_bytes_after_split is not None:
+                max_bytes = min(max_bytes, error.max_bytes_after_split)
+            if await self._run_on_queue_file_thread(
+                lambda: self._undelivered_events.split_oversized_event(event, max_bytes, must_shrink=is_final)
+            ):
+                return True
+        if not is_final or not config.rejections:
+            return False
+        await self._run_on_queue_file_thread(
+            lambda: self._undelivered_events.move_to_dead_letter_file(event, str(error))
+        )
+        self.dead_letter_count += 1
+        self._last_dead_letter_description = f"{event.id}: {error!s:.300}"
+        # This stays a problem in `/health` until the receiver accepts another event.
+        self._delivery_error = f"set aside the message {self._last_dead_letter_description}"
+        log.warning("%s: %s", self.name, self._delivery_error)
+        self._signal_if_queue_has_room()
+        return True
+
+    async def _record_delivery(self, events: list[OutputEvent]) -> None:
+        await self._run_on_queue_file_thread(lambda: self._undelivered_events.remove_delivered(events))
+        self.sent_event_count += len(events)
+        self._consecutive_rejection_count = 0
+        if self._delivery_error:
+            log.warning("%s: delivery has recovered", self.name)
+            self._delivery_error = ""
+        self._backoff.reset()
+        self._signal_if_queue_has_room()
+
+    def _signal_if_queue_has_room(self) -> None:
+        if self._undelivered_events.is_at_most_half_full:
+            self._queue_has_room_signal.set()
+
+    def _record_delivery_failure(self, reason: str, retry_after_s: float) -> float:
+        """Record a failed delivery, and return the delay in seconds before the next attempt."""
+        if reason != self._delivery_error:  # log a repeated error only once
+            log.warning("%s: %.300s", self.name, reason)
+        self._delivery_error = reason
+        return max(self._backoff.next_delay_s(), min(retry_after_s, _MAX_RETRY_AFTER_S))
+
+    async def _run_on_queue_file_thread(self, function: Callable[[], _T]) -> _T:
+        """Run a function on the queue file's thread, so that a slow disk does not block the event loop."""
+        return await asyncio.get_running_loop().run_in_executor(self._queue_file_executor, function)

@@ -1,0 +1,312 @@
+"""The persistent queue of the events that an output has yet to deliver."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from triplewire.broker.config.connectors import OutputConfig
+from triplewire.broker.errors import RequestError, StoreError
+from triplewire.broker.runtime.files import fsync_descriptor
+from triplewire.broker.runtime.shared_state import StateSession
+from triplewire.gates.connectors.events import (
+    OutputEvent,
+    OutputMessageRows,
+    QueryResultsChange,
+    omit_rows_with_counterparts,
+    split_change_by_key_and_size,
+    split_rows_by_size,
+    total_body_bytes,
+)
+
+from .state_file import ConnectorStateFile
+
+_SQLITE_SCHEMA = """
+    CREATE TABLE IF NOT EXISTS output (spuid TEXT, sequence INTEGER, vars TEXT);
+    CREATE TABLE IF NOT EXISTS answer (row TEXT PRIMARY KEY, count INTEGER) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS events
+        (sequence INTEGER PRIMARY KEY, id TEXT, type TEXT, time TEXT, key TEXT, body BLOB);
+    CREATE TABLE IF NOT EXISTS splits (shift INTEGER);
+"""
+_MAX_BATCH_BYTES = 4 * 1024 * 1024
+
+
+class UndeliveredEventQueue(ConnectorStateFile):
+    """An SQLite queue of the changes in a query's results that await delivery to a webhook, MQTT or Kafka.
+
+    The file also holds the query results that the receiver will have once all events are delivered.
+
+    Each change updates both in one transaction. If changes were missed, because the broker was killed, the
+    queue was full or the subscription ended, the difference between the stored and the current results is sent as one
+    change. So nothing is lost or repeated. The file is synced before its events are sent, so it is never behind the
+    receiver after a power loss.
+
+    Event IDs contain a random ID of this run and not of the file, because restoring an older copy of the file would
+    otherwise repeat IDs.
+
+    Sequence numbers rise by one, even after an event was split. To avoid rewriting the queue, the parts are
+    stored at and before the position of the split event, and `_sequence_offset_from_splits` is added to every stored
+    number when an event is read.
+    """
+
+    def __init__(
+        self,
+        path: Path | None,
+        config: OutputConfig,
+        template_variables: Mapping[str, str] | None = None,
+        session: StateSession | None = None,
+    ) -> None:
+        """Open or create the queue file.
+
+        `template_variables` maps each query variable in a webhook's templates to a setting that uses it.
+
+        Raises:
+            StoreError: If the file cannot be used, or another process has it open.
+        """
+        super().__init__(path, _SQLITE_SCHEMA, session)
+        self.configure(config, template_variables)
+        self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
+        self._event_id_prefix = uuid.uuid4().hex[:12]
+        with self._transaction("FULL"):
+            if self._database.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
+                new_spuid = f"sepa://subscription/{uuid.uuid4()}"
+                self._database.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))
+            spuid, sequence, columns = self._database.execute("SELECT * FROM output").fetchone()
+            totals_query = "SELECT COUNT(*), TOTAL(LENGTH(body)) FROM events"
+            count, size = self._database.execute(totals_query).fetchone()
+            self._sequence_offset_from_splits = int(
+                self._database.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0]
+            )
+        self.subscription_id: str = spuid
+        self._last_event_sequence_number = int(sequence)  # of the newest event
+        self.result_variables: tuple[str, ...] = tuple(json.loads(columns))
+        self.event_count, self.queued_bytes = int(count), int(size)  # of the undelivered events
+
+    def configure(self, config: OutputConfig, template_variables: Mapping[str, str] | None) -> None:
+        """Apply the settings of an output to the events that are queued from now on."""
+        self.config = config
+        self._required_query_variables = {
+            **(template_variables or {}),
+            **({config.key: "key"} if config.key else {}),
+        }
+        self._uses_templates = bool(config.body or config.body_removed or template_variables)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the undelivered events have reached the limit `waiting_bytes`."""
+        return self.queued_bytes >= self.config.waiting_bytes
+
+    @property
+    def is_at_most_half_full(self) -> bool:
+        """Whether the undelivered events take at most half of the limit `waiting_bytes`."""
+        return self.queued_bytes <= self.config.waiting_bytes // 2
+
+    def enqueue_result_changes(self, changes: Sequence[QueryResultsChange]) -> None:
+        """Convert changes in a query's results to events, and append them to the queue in order.
+
+        The complete results of a new subscription are first reduced to their difference from the stored results.
+
+        Raises:
+            RequestError: The results lack a variable of the key or of a template.
+            StoreError: The file cannot be written. No change is queued in that case.
+        """
+        events: list[OutputEvent] = []
+        now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        variables = self.result_variables
+        with self._transaction("FULL"):
+            for change in changes:
+                self._check_required_query_variables(change)
+                for delta in self._store_change(
+                    change, variables, is_first=self._last_event_sequence_number + len(events) < 0
+                ):
+                    for part in self._split_change_into_messages(delta):
+                        sequence = self._last_event_sequence_number + len(events) + 1
+                        body = part.encode_body(delta.vars, self.subscription_id, sequence)
+                        event_id = f"{self._event_id_prefix}-{sequence}"
+                        events.append(
+                            OutputEvent(
+                                sequence,
+                                id=event_id,
+                                type=part.cloud_event_type,
+                                time=now,
+                                partition_key=part.partition_key,
+                                body=body,
+                            )
+                        )
+                variables = change.vars
+            self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
+            last_sequence = self._last_event_sequence_number + len(events)
+            self._database.execute("UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables)))
+        self.result_variables = variables
+        self._last_event_sequence_number = last_sequence
+        self.event_count += len(events)
+        self.queued_bytes += total_body_bytes(events)
+
+    def peek(self, max_events: int) -> list[OutputEvent]:
+        """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
+
+        Raises:
+            StoreError: The file cannot be read.
+        """
+        events: list[OutputEvent] = []
+        size = 0
+        with self._translate_sqlite_errors():
+            for row in self._database.execute("SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)):
+                event = OutputEvent(*row)
+                if self._sequence_offset_from_splits:
+                    event = event.with_sequence_number(event.sequence + self._sequence_offset_from_splits)
+                size += len(event.body)
+                if events and size > _MAX_BATCH_BYTES:
+                    break
+                events.append(event)
+        return events
+
+    def remove_delivered(self, sent: Sequence[OutputEvent]) -> None:
+        """Remove delivered events from the front of the queue.
+
+        Raises:
+            StoreError: The file cannot be written, so the events will be sent again.
+        """
+        with self._transaction("NORMAL"):  # after a power loss, the events are resent with the same IDs
+            stored_bytes = self._delete_events_up_to(sent[-1])
+        self.event_count -= len(sent)
+        self.queued_bytes -= stored_bytes
+
+    def split_oversized_event(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
+        """Split the oldest queued event into events with at most `max_bytes` of rows. Return False if it stays whole.
+
+        With `must_shrink`, the limit is at most half the size of the event's rows.
+
+        Raises:
+            StoreError: If the file cannot be written.
+        """
+        variables, *sides = event.parse_added_and_removed_rows()
+        removed, added = (
+            [json.dumps(row, ensure_ascii=False, separators=(",", ":")) for row in rows] for rows in sides
+        )
+        if must_shrink:
+            max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
+        new_parts = list(split_rows_by_size(OutputMessageRows(event.partition_key, removed, added), max_bytes))
+        extra_count = len(new_parts) - 1
+        if not extra_count:
+            return False
+        events = []
+        for number, part in enumerate(new_parts):
+            position = event.sequence - self._sequence_offset_from_splits - extra_count + number
+            body = part.encode_body(variables, self.subscription_id, position)
+            events.append(
+                OutputEvent(
+                    sequence=position,
+                    id=f"{event.id}-{number}",
+                    type=part.cloud_event_type,
+                    time=event.time,
+                    partition_key=event.partition_key,
+                    body=body,
+                )
+            )
+        with self._transaction("FULL"):
+            stored_bytes = self._delete_events_up_to(event)
+            self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
+            self._database.execute(
+                "INSERT OR REPLACE INTO splits (rowid, shift) VALUES (1, ?)",
+                (self._sequence_offset_from_splits + extra_count,),
+            )
+        self._sequence_offset_from_splits += extra_count
+        self.event_count += extra_count
+        self.queued_bytes += total_body_bytes(events) - stored_bytes
+        return True
+
+    def move_to_dead_letter_file(self, event: OutputEvent, reason: str) -> None:
+        """Move the oldest queued event to the file of undeliverable events, which is rotated at `waiting_bytes` bytes.
+
+        Raises:
+            StoreError: If a file cannot be written. The event then stays in the queue.
+        """
+        if (path := self._dead_letter_file_path) is not None:
+            record = {"id": event.id, "time": event.time, "reason": reason, "data": json.loads(event.body)}
+            try:
+                if path.exists() and path.stat().st_size >= self.config.waiting_bytes:
+                    path.replace(f"{path}.1")
+                with path.open("a", encoding="utf-8") as file:
+                    print(json.dumps(record), file=file, flush=True)
+                    fsync_descriptor(file.fileno())
+            except OSError as error:
+                raise StoreError(f"{path} cannot be written: {error.strerror}") from error
+        self.remove_delivered([event])
+
+    def _delete_events_up_to(self, last: OutputEvent) -> int:
+        """Delete the events up to `last`, and return their stored size."""
+        position = (last.sequence - self._sequence_offset_from_splits,)
+        sizes = self._database.execute("SELECT TOTAL(LENGTH(body)) FROM events WHERE sequence <= ?", position)
+        size = int(sizes.fetchone()[0])
+        self._database.execute("DELETE FROM events WHERE sequence <= ?", position)
+        return size
+
+    def _check_required_query_variables(self, change: QueryResultsChange) -> None:
+        for name, setting in self._required_query_variables.items():
+            if name not in change.vars:
+                available = ", ".join(f"?{variable}" for variable in change.vars)
+                raise RequestError(f"{setting}: the results have no ?{name}; their variables are {available}")
+
+    def _split_change_into_messages(self, change: QueryResultsChange) -> Iterator[OutputMessageRows]:
+        config = self.config
+        has_body = bool(config.body or config.body_removed)
+        if not self._uses_templates:
+            return split_change_by_key_and_size(change, config.key, config.message_bytes)
+        # A template renders one row per request.
+        sends_added = config.body or not has_body
+        sends_removed = config.body_removed or not has_body
+        return (
+            part
+            for part in split_change_by_key_and_size(change, config.key, 0)
+            if (part.added and sends_added) or (part.removed and sends_removed)
+        )
+
+    def _store_change(
+        self, change: QueryResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
+    ) -> list[QueryResultsChange]:
+        """Update the stored results, and return the changes that the receiver needs in order to catch up.
+
+        The complete results of a new subscription are reduced to their difference from the stored results.
+        """
+        if change.is_initial_results:
+            stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
+            if stored_rows and previous_variables != change.vars:
+                self._database.execute("DELETE FROM answer")
+                self._update_stored_query_results(change)
+                return self._compare_with_previous_query(previous_variables, stored_rows, change)
+            change = QueryResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
+        self._update_stored_query_results(change)
+        return [change] if change or is_first else []
+
+    def _compare_with_previous_query(
+        self, old_variables: tuple[str, ...], old_rows: Counter[str], results: QueryResultsChange
+    ) -> list[QueryResultsChange]:
+        """Return the changes from results with other columns, in which no row that still holds is only removed.
+
+        A template sends each row on its own, so its receiver would take a removal for an all-clear, and is not told.
+        The receiver of notifications may keep a copy of the results, and gets both forms of the row in one change.
+        """
+        new_rows = results.added
+        common_variables = [name for name in old_variables if name in results.vars]
+        if common_variables and self._uses_templates:
+            old_rows, new_rows = omit_rows_with_counterparts(old_rows, new_rows, common_variables)
+        elif common_variables:
+            all_variables = tuple(dict.fromkeys((*results.vars, *old_variables)))
+            change = QueryResultsChange(all_variables, new_rows - old_rows, old_rows - new_rows)
+            return [change] if change else []
+        removal = QueryResultsChange(old_variables, Counter(), old_rows)
+        addition = QueryResultsChange(results.vars, new_rows, Counter())
+        return [change for change in (removal, addition) if change]
+
+    def _update_stored_query_results(self, change: QueryResultsChange) -> None:
+        self._database.executemany(
+            "INSERT INTO answer VALUES (?, ?) ON CONFLICT (row) DO UPDATE SET count = count + excluded.count",
+            [*change.added.items(), *((row, -count) for row, count in change.removed.items())],
+        )
+        removed_rows = ((row,) for row in change.removed)
+        self._database.executemany("DELETE FROM answer WHERE row = ? AND count <= 0", removed_rows)

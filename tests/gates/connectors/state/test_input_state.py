@@ -1,0 +1,53 @@
+"""The persistent state of an input."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.state.input_state import IdempotencyKey, InputConnectorStateFile
+
+
+def message(mark, *, is_new=False):
+    return InputMessage("a", b"", None, delivery_id=mark, is_first_delivery=is_new)
+
+
+def test_redelivered_message_gets_the_same_idempotency_key_after_a_restart(tmp_path):
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+        first = [key.text for key in state.assign_idempotency_keys([message("1"), message("2"), message("")])]
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as again:
+        assert again.mqtt_or_kafka_client_name == state.mqtt_or_kafka_client_name
+        assert again.assign_idempotency_keys([message("2"), message("1")]) == [
+            IdempotencyKey(first[1], True),
+            IdempotencyKey(first[0], True),
+        ]
+        new = again.assign_idempotency_keys([message("2", is_new=True), message("3")])
+        assert len({*first, *(key.text for key in new)}) == 5
+        assert not any(key.is_from_earlier_delivery for key in new)
+        assert first[2] == ""
+        assert again.assign_idempotency_keys([message("2")]) == [IdempotencyKey(new[0].text, True)]
+
+
+def test_idempotency_keys_share_a_prefix_and_have_rising_numbers():
+    with closing(InputConnectorStateFile(None)) as state:
+        keys = state.assign_idempotency_keys([message(str(number % 7), is_new=True) for number in range(50)])
+    names, numbers = zip(*(key.text.split(":") for key in keys), strict=True)
+    assert len(set(names)) == 1
+    assert [*map(int, numbers)] == sorted({*map(int, numbers)})
+
+
+def test_redelivery_is_recognized_with_twelve_thousand_messages_in_flight():
+    with closing(InputConnectorStateFile(None, in_flight=12_000)) as state:
+        state.assign_idempotency_keys([message(str(number)) for number in range(12_000)])
+        assert state.assign_idempotency_keys([message("0")])[0].is_from_earlier_delivery
+
+
+def test_previous_mqtt_topic_is_reported_as_stale_until_the_new_subscription_is_confirmed():
+    with closing(InputConnectorStateFile(None)) as state:
+        assert state.record_pending_mqtt_subscription("a") == ([], False)
+        state.confirm_mqtt_subscription("a")
+        assert state.record_pending_mqtt_subscription("a") == ([], True)
+        assert state.record_pending_mqtt_subscription("b") == (["a"], False)
+        assert state.record_pending_mqtt_subscription("a") == (["b"], False)
+        state.confirm_mqtt_subscription("a")
+        assert state.record_pending_mqtt_subscription("a") == ([], True)
