@@ -16,6 +16,7 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
@@ -24,7 +25,6 @@ from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, r
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
-from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 
 from .churn import DeletedQuadTracker
 from .copying import copy_store

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.config import JournalConfig
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .current_store import OxigraphStoreHolder
 from .disk_engine import DiskStoreManager

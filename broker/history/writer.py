@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from itertools import chain
 
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import Overloaded, StoreError, UpdateOutcomeUnknown
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .change import Change
 from .definition import HistoryDefinition

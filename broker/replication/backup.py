@@ -9,7 +9,7 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.runtime.kafka import describe_error
+from triplewire.broker.outbound.kafka import describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 

@@ -18,8 +18,8 @@ from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
 from aiokafka.errors import KafkaError
 
+from triplewire.broker.outbound.kafka import close_consumer, describe_error
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.runtime.kafka import close_consumer, describe_error
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
 from .follower import MAX_RETRY_DELAY_S

@@ -30,7 +30,7 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.runtime.shared_state import StateChanges
+from triplewire.broker.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
 from triplewire.broker.wire.results import decode_named_terms
 from triplewire.clients.protocol.delivery import is_update_confirmation

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from aiokafka.errors import KafkaConnectionError
 
 from triplewire.broker.errors import JournalTopicDamaged
-from triplewire.broker.runtime.kafka import close_consumer
+from triplewire.broker.outbound.kafka import close_consumer
 from triplewire.clients.kafka.journal import KafkaJournalTopics, KafkaSnapshotManifest, read_message_batches
 
 from .topic import KAFKA_TIMEOUT_S, JournalRepublished, TopicPosition

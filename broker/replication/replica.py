@@ -30,8 +30,8 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, Conflict, Gone, JournalTopicDamaged, Overloaded, StoreError
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.outbound.kafka import close_consumer, describe_error
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.runtime.kafka import close_consumer, describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
 

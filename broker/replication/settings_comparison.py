@@ -15,7 +15,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.runtime.shared_state import SharedState, StateChanges
+from triplewire.broker.shared_state import SharedState, StateChanges
 
 from .replica import KafkaReplica
 

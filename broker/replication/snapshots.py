@@ -32,7 +32,7 @@ from triplewire.broker.journal.receipts import (
 )
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import IdempotencyReceipt
-from triplewire.broker.runtime.kafka import close_consumer, close_producer
+from triplewire.broker.outbound.kafka import close_consumer, close_producer
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import (
     KafkaJournalTopics,

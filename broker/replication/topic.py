@@ -24,7 +24,7 @@ from aiokafka.errors import KafkaError
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.runtime.kafka import close_producer
+from triplewire.broker.outbound.kafka import close_producer
 from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message
 
 from .topic_admin import MAX_MESSAGE_BYTES

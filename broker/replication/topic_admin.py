@@ -15,7 +15,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
 from triplewire.broker.dataset.shared_journal_queue import MAX_RECORD_BYTES
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
-from triplewire.broker.runtime.kafka import close_admin, raise_connection_failure
+from triplewire.broker.outbound.kafka import close_admin, raise_connection_failure
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
 log = logging.getLogger("triplewire.broker.replication")

@@ -1,1 +1,1 @@
-"""Utilities without domain knowledge: threads, clocks, files, back-off, TLS, and connections to SQLite and Kafka."""
+"""Utilities that know neither RDF nor the settings: threads, tasks, clocks, files, back-off, TLS and SQLite."""

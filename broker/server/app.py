@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, TypeAlias
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import describe_missing_journal, open_dataset
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.runtime.clock import seconds_since_boot
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -28,13 +28,13 @@ from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
-from .checked_settings import CheckedSettings, check_settings
+from .access.credentials import ReloadableCredentials
 from .clock_keeping import run_dataset_with_clock
-from .credentials import ReloadableCredentials
-from .derivers import start_derivers
+from .parts.derivers import start_derivers
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
-from .reloading import SettingsReloader
-from .settings_source import SettingsSource
+from .settings.checking import CheckedSettings, check_settings
+from .settings.reloading import SettingsReloader
+from .settings.source import SettingsSource
 from .status import format_startup_banner
 from .wiring import Broker, open_access_control
 
@@ -188,7 +188,7 @@ async def serve_broker(
             open_gates(broker, tls) as addresses,
         ):
             if access_control.authorization_server is not None:
-                from .sharing import enable_sharing
+                from .access.sharing import enable_sharing
 
                 stack.enter_context(enable_sharing(config, access_control.authorization_server, addresses))
             if broker.cluster is not None:
@@ -283,7 +283,7 @@ def run(config: Config, source: SettingsSource | None = None, *, repair: bool = 
     """
     programs.configure_server_process(config.log)
     if repair:
-        from .side_files import repair_files
+        from .backup.side_files import repair_files
 
         for finding in repair_files(config):
             log.warning("repair: %s", finding)

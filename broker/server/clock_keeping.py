@@ -11,20 +11,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from triplewire.broker.config import Config
-from triplewire.broker.runtime.deletion_clock import (
+from triplewire.broker.deletion_clock import (
     SAVE_INTERVAL_S,
     ClockState,
     DeletionClock,
     load_clock_state,
     save_clock_state,
 )
-from triplewire.broker.runtime.shared_state import SharedState, StateChanges
+from triplewire.broker.shared_state import SharedState, StateChanges
 
 if TYPE_CHECKING:
     from triplewire.broker.replication.writer_role import WriterRole
 
     from .cluster import KafkaCluster
-    from .histories import BrokerHistories
+    from .parts.histories import BrokerHistories
 
 log = logging.getLogger("triplewire.broker.clock")
 

@@ -21,7 +21,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import Router
 from triplewire.gates.sparql import graph_store, query, update
 
-from .access_control import AccessControl
+from .access.access_control import AccessControl
 
 log = logging.getLogger("triplewire.broker.app")
 

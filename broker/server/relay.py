@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.health import HealthMonitor
 from triplewire.gates.quotas import Quotas
@@ -32,10 +32,10 @@ from triplewire.gates.stream.stream import (
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .access.credentials import ReloadableCredentials
 from .clock_keeping import describe_held_deletions, resume_from_directory, save_in_directory
-from .credentials import ReloadableCredentials
-from .overlay_node import MonitoredRelayNode, StreamPortAddresses
-from .stream_port import EventStreamPort
+from .streams.overlay_node import MonitoredRelayNode, StreamPortAddresses
+from .streams.stream_port import EventStreamPort
 
 _MAX_STREAMS_IN_BANNER = 8
 

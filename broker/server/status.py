@@ -20,11 +20,11 @@ from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.journal_feed import JournalReplicationGate
 from triplewire.gates.origins import describe_exposure_to_web_pages
 
+from .access.credentials import ReloadableCredentials
 from .clock_keeping import describe_held_deletions
-from .credentials import ReloadableCredentials
 from .ports import ListeningAddresses
-from .reload_report import ReloadReport
-from .streams import BrokerEventStreams
+from .settings.report import ReloadReport
+from .streams.broker_streams import BrokerEventStreams
 
 if TYPE_CHECKING:
     from triplewire.broker.automation.automation import Automation
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from triplewire.gates.web.metrics import BrokerMetrics
 
     from .cluster import KafkaCluster
-    from .histories import BrokerHistories
+    from .parts.histories import BrokerHistories
 
 log = logging.getLogger("triplewire.broker.health")
 

@@ -20,7 +20,7 @@ from triplewire.gates.relay.tracker.state import TrackerState
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
-from .credentials import ReloadableCredentials
+from .access.credentials import ReloadableCredentials
 from .ports import open_tracker_port
 
 

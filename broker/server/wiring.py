@@ -50,14 +50,14 @@ from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.gates.websocket.gate import WebSocketGate
 
-from .access_control import AccessControl
-from .checked_settings import CheckedSettings, check_settings
-from .derivers import check_derived_graph_limits
+from .access.access_control import AccessControl
+from .explain.query_explainer import QueryExplainer
+from .explain.text_explainer import explain_patterns, explain_removals
+from .parts.derivers import check_derived_graph_limits
 from .query_analyzers import choose_query_analyzer
-from .query_explainer import QueryExplainer
+from .settings.checking import CheckedSettings, check_settings
 from .status import BrokerStatus
-from .streams import BrokerEventStreams
-from .text_explainer import explain_patterns, explain_removals
+from .streams.broker_streams import BrokerEventStreams
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from triplewire.gates.web.reload import ReloadFunction
 
     from .cluster import KafkaCluster
-    from .histories import BrokerHistories
+    from .parts.histories import BrokerHistories
 
 
 _MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
@@ -89,7 +89,7 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
     if not config.security.enabled:
         yield AccessControl()
         return
-    from .authorization import open_token_access_control
+    from .access.authorization import open_token_access_control
 
     with open_token_access_control(config) as access_control:
         yield access_control
@@ -220,7 +220,7 @@ class Broker:
     def get_or_create_histories(self) -> BrokerHistories:
         """Return the recorder and the gate of the histories, which a broker without any does not create."""
         if self.histories is None:
-            from .histories import BrokerHistories
+            from .parts.histories import BrokerHistories
 
             assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
             self.histories = BrokerHistories(

@@ -14,8 +14,8 @@ from urllib.parse import urlencode, urlsplit
 
 import click
 
+from triplewire.broker.owner_file import OwnerFile
 from triplewire.broker.runtime.loopback import is_loopback
-from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients.auth.invitations import InvitationFlows
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.flows import HttpFlow

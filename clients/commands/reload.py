@@ -13,7 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import click
 
 from triplewire.broker.errors import ConnectionLost, format_reason
-from triplewire.broker.runtime.owner_file import OWNER_FILE_NAME, OwnerFile
+from triplewire.broker.owner_file import OWNER_FILE_NAME, OwnerFile
 from triplewire.broker.runtime.tls import client_context
 from triplewire.broker.wire.reload import CLIENT_PORT_HEADER, RELOAD_URL_PATH
 from triplewire.clients.protocol.addresses import EndpointUrls

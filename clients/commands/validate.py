@@ -190,7 +190,7 @@ def _validate_files(
 ) -> tuple[list[Triple], list[Term]]:
     """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
     from triplewire.broker.server.app import open_store
-    from triplewire.broker.server.derivers import evaluate_shape_queries
+    from triplewire.broker.server.parts.derivers import evaluate_shape_queries
 
     with tempfile.TemporaryDirectory(prefix="triplewire-") as directory:
         settings = {

@@ -20,7 +20,7 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import JournalFeedParser, decode_and_normalize_record
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.runtime.kafka import client_options, close_consumer
+from triplewire.broker.outbound.kafka import client_options, close_consumer
 
 _POLL_TIMEOUT_MS = 1000
 

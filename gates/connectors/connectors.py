@@ -26,8 +26,8 @@ from triplewire.broker.errors import (
     NotTheJournalWriter,
     Overloaded,
 )
-from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.broker.shared_state import SharedState, StateSession
 from triplewire.gates.connectors.inputs.changes import describe_connection
 from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
 from triplewire.gates.connectors.inputs.post import Post, PostOutcome, read_secret_hashes

@@ -10,7 +10,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import WEBHOOK
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.runtime.shared_state import StateSession
+from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.outputs.output import OutputConnector
 from triplewire.gates.connectors.outputs.sink import OutputSink
 from triplewire.gates.connectors.state.copies import write_origin_note

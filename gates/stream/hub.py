@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter

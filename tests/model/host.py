@@ -23,8 +23,8 @@ from triplewire.broker.model import ClockTick
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.server import app, ports
-from triplewire.broker.server.access_control import AccessControl
-from triplewire.broker.server.settings_source import SettingsSource
+from triplewire.broker.server.access.access_control import AccessControl
+from triplewire.broker.server.settings.source import SettingsSource
 
 _MAX_TICKS = 1000
 

@@ -12,6 +12,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
@@ -20,7 +21,6 @@ from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import ClockTick, OffloadedTaskDone
 from triplewire.broker.namespaces import STANDARD_PREFIXES
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.server.app import open_store
 
 from .clocked import ANALYSE, SECOND, START, ManualClockCore

@@ -50,7 +50,7 @@ def config(
     from triplewire.broker.config import Config, load
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.config.toml import as_toml
-    from triplewire.broker.server.checked_settings import check_settings
+    from triplewire.broker.server.settings.checking import check_settings
 
     with locate_invalid_setting(config_path, settings):
         effective_config = load(

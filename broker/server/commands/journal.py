@@ -23,7 +23,7 @@ from .serve import config_option, config_override_option
 
 if TYPE_CHECKING:
     from triplewire.broker.config import Config
-    from triplewire.broker.server.backup import BackupReport
+    from triplewire.broker.server.backup.directory import BackupReport
 
 _directory_argument = click.argument(
     "directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)
@@ -49,7 +49,7 @@ def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...])
     """
     from triplewire.broker.dataset.opening import describe_missing_journal
     from triplewire.broker.journal import inspection, recovery
-    from triplewire.broker.server.side_files import list_side_files
+    from triplewire.broker.server.backup.side_files import list_side_files
 
     recovery.check_is_not_incomplete_backup(directory)
     report = inspection.verify_data_directory(directory)
@@ -209,7 +209,7 @@ def backup(directory: Path, out: Path, config_path: Path | None, settings: tuple
     With the broker's settings, this includes the state that they place outside DIR. The copy is verified. The exit
     code is 1 if a file is missing from it, for example because that file is damaged.
     """
-    from triplewire.broker.server.backup import back_up_directory
+    from triplewire.broker.server.backup.directory import back_up_directory
 
     config = _load_settings_for_directory(directory, config_path, settings)
     return _print_backup_report(out, back_up_directory(directory, out, config, complete=complete))
@@ -236,7 +236,7 @@ def backup_kafka(out: Path, config_path: Path | None, settings: tuple[str, ...])
     The copy holds secrets, and is verified. The exit code is 1 if a file is missing from it.
     """
     config = _load_kafka_settings(config_path, settings)
-    from triplewire.broker.server.kafka_backup import back_up_topics
+    from triplewire.broker.server.backup.kafka import back_up_topics
 
     return _print_backup_report(out, back_up_topics(config, out))
 
@@ -252,7 +252,7 @@ def backup_kafka(out: Path, config_path: Path | None, settings: tuple[str, ...])
 def restore_kafka(directory: Path, config_path: Path | None, settings: tuple[str, ...]) -> None:
     """Write a backup of `backup-kafka` to the topics that the settings name. No broker may have used them yet."""
     config = _load_kafka_settings(config_path, settings)
-    from triplewire.broker.server.kafka_backup import restore_topics
+    from triplewire.broker.server.backup.kafka import restore_topics
 
     sequence, notes = restore_topics(config, directory)
     print(f"{config.journal.topic}: up to record {sequence}", *notes, sep="\n", file=sys.stderr)

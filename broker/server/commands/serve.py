@@ -136,7 +136,7 @@ def serve(
     }
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.server import app
-    from triplewire.broker.server.settings_source import SettingsSource
+    from triplewire.broker.server.settings.source import SettingsSource
 
     overrides = build_config_overrides(option_values, settings)
     source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar)

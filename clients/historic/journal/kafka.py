@@ -17,7 +17,7 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.runtime.kafka import close_consumer, describe_error
+from triplewire.broker.outbound.kafka import close_consumer, describe_error
 from triplewire.clients.kafka.journal import (
     KafkaJournalTopics,
     parse_journal_record_message,

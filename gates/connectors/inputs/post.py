@@ -7,8 +7,8 @@ from typing import NamedTuple
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, Unauthorized
+from triplewire.broker.outbound.server_login import read_password
 from triplewire.broker.rights import ALL_RIGHTS, Rights, hash_token
-from triplewire.broker.runtime.server_login import read_password
 from triplewire.gates.bearer import parse_bearer_token
 
 _MIN_SECRET_CHARACTERS = 16

@@ -12,7 +12,7 @@ from pathlib import Path
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.runtime.files import fsync_descriptor
-from triplewire.broker.runtime.shared_state import StateSession
+from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.events import (
     OutputEvent,
     OutputMessageRows,

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
-from triplewire.broker.runtime.shared_state import StateSession
+from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.message import InputMessage
 
 from .set_aside import SET_ASIDE_SCHEMA, SetAsideMessages

@@ -16,7 +16,7 @@ import sqlite3
 from collections.abc import Mapping
 from typing import Any
 
-from triplewire.broker.runtime.shared_state import SharedState, StateChanges
+from triplewire.broker.shared_state import SharedState, StateChanges
 
 _SET_ASIDE_ENTRY_PREFIX = '["set_aside'
 

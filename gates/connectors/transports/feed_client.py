@@ -13,7 +13,7 @@ import httpx
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, RequestError
-from triplewire.broker.runtime.server_login import read_password
+from triplewire.broker.outbound.server_login import read_password
 from triplewire.gates.http.decompression import BodyDecompressor
 
 from .http_client import (

@@ -9,7 +9,7 @@ from email.utils import parsedate_to_datetime
 import httpx
 
 from triplewire.broker.config.connectors import ConnectorConfig
-from triplewire.broker.runtime.server_login import load_tls_context
+from triplewire.broker.outbound.server_login import load_tls_context
 
 MIN_SECRET_CHARACTERS = 8  # a shorter text is too likely to occur in a response by chance
 

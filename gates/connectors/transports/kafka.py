@@ -16,7 +16,7 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.kafka import client_options, close_admin, close_consumer, close_producer
+from triplewire.broker.outbound.kafka import client_options, close_admin, close_consumer, close_producer
 from triplewire.gates.connectors.events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from triplewire.gates.connectors.message import Backlog, InputMessage, SourceUnavailable
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError, EventTooLargeError

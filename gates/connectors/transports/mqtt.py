@@ -16,7 +16,7 @@ from paho.mqtt.reasoncodes import ReasonCode
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.server_login import load_tls_context, read_password
+from triplewire.broker.outbound.server_login import load_tls_context, read_password
 from triplewire.clients.mqtt.client import MqttClient, MqttConnectionFactory
 from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles

@@ -27,12 +27,12 @@ from support.value_histories import (
 from support.waiting import wait_until
 
 from triplewire.broker import config
+from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.history.change import Change
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.writer import HistoryWriter
-from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.spu.analysis.analysis import analyze_query
 
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue

@@ -16,7 +16,7 @@ from support.loop_control import run_ready_tasks
 from uvicorn.server import ServerState
 
 from triplewire.broker.config import Config, SchedulerConfig
-from triplewire.broker.server.access_control import AccessControl
+from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.broker.server.app import open_store
 from triplewire.broker.server.wiring import Broker
 from triplewire.gates.http.body_budget import RequestBodyMemoryBudget

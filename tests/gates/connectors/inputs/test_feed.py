@@ -21,7 +21,7 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.toml import as_toml
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.server.checked_settings import check_settings
+from triplewire.broker.server.settings.checking import check_settings
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 
 SECRET = "s3cr3t/of+the-feed"

@@ -17,7 +17,7 @@ from support.webhooks import accumulate_notifications
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Update
-from triplewire.broker.server.checked_settings import check_settings
+from triplewire.broker.server.settings.checking import check_settings
 from triplewire.gates.connectors.outputs.placeholders import TemplateParser
 from triplewire.gates.connectors.outputs.request_head import HeaderTemplate, UnusableValueError, UrlTemplate
 

@@ -1,0 +1,1 @@
+"""Assembly of a server's authentication, permissions and certificate."""

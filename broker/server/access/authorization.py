@@ -1,0 +1,145 @@
+"""Assembly of the security components: the validation of tokens, and the server that issues them."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import tempfile
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from fastapi import APIRouter
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.security.clients import ClientRegistry, OAuthClientDatabase
+from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
+from triplewire.broker.security.keys import SigningKeys, SigningKeyStore
+from triplewire.broker.security.permissions import Permissions
+from triplewire.broker.security.provider import IdentityProvider
+from triplewire.broker.security.provider_kind import find_provider_kind, warn_of_unapplied_sections
+from triplewire.broker.security.registration import RegistrationPolicy
+from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.sessions import OLD_SESSION_KEY, SessionKeyCheck, load_session_key
+from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
+from triplewire.broker.server.streams.broker_streams import list_query_graphs
+from triplewire.gates.oauth.routes import create_oauth_routes, create_sharing_routes
+from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
+from triplewire.gates.oauth.sessions import SESSION_URL_PATH
+from triplewire.gates.stream.source_graphs import find_configured_source_graphs
+
+from .access_control import AccessControl
+
+log = logging.getLogger("triplewire.broker.security")
+
+# Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
+_WELL_KNOWN_PREFIX = "/.well-known/"
+
+
+@contextlib.contextmanager
+def open_token_access_control(config: Config) -> Iterator[AccessControl]:
+    """Set up the access control of a broker with security enabled, for the duration of the block.
+
+    Raises:
+        ConfigError: The security settings are invalid.
+    """
+    with contextlib.ExitStack() as stack:
+        yield _build_access_control(config, stack)
+
+
+def _open_local_clients_and_keys(
+    config: Config, stack: contextlib.ExitStack
+) -> tuple[ClientRegistry, SigningKeys, bytes]:
+    """Return the clients, the signing keys and the session key of a broker that shares them with no other."""
+    security = config.security
+    # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
+    permanent_directory = security.directory or config.store.data
+    directory = Path(permanent_directory or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
+    clients = OAuthClientDatabase(
+        directory,
+        max_token_lifetime_s=security.token_s,
+        max_clients=security.clients,
+        is_temporary=not permanent_directory,
+    )
+    stack.callback(clients.close)
+    signing_keys = SigningKeyStore(directory, security)
+    session_key = load_session_key(directory, clients)
+    if permanent_directory:
+        stack.callback(SessionKeyCheck(directory, session_key).close)
+    return clients, signing_keys, session_key
+
+
+def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
+    security = config.security
+    permissions = Permissions(
+        Path(security.permissions) if security.permissions else None,
+        select_source_graphs(config),
+        find_provider_kind(config),
+    )
+    warn_of_unapplied_sections(config, permissions.list_clients_without_issuer())
+    stream_graphs = find_configured_source_graphs(config, partial(list_query_graphs, config))
+    permissions.warn_of_withheld_streams(stream_graphs, has_provider=bool(security.provider))
+    cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
+    if cluster is None:
+        clients, keys, session_key = _open_local_clients_and_keys(config, stack)
+    else:
+        clients, keys, session_key = cluster.clients, cluster.signing_keys, cluster.key.session_key
+    tokens = (TokenIssuer if cluster is None else ClusterTokenIssuer)(
+        keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
+    )
+    provider = IdentityProvider(security) if security.provider else None
+    authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.token_cache_size)
+    access_control = AccessControl(
+        authority, reload_permissions=authority.reload_permissions, set_source_graphs=authority.set_source_graphs
+    )
+    if cluster is not None:
+        cluster.entries.on_revocation = authority.notify_permissions_changed
+        access_control = replace(
+            access_control, token_authority=ClusterAuthority(authority, cluster), cluster_security=cluster
+        )
+    if security.provider and not (security.directory or config.store.data):
+        return access_control
+    registration = RegistrationPolicy(security, permissions)
+    server = AuthorizationServer(
+        AuthorizationComponents(
+            client_database=clients,
+            secret_hasher=SecretHasher(security.secret_kib, security.secret_rounds),
+            registration_policy=registration,
+            failed_attempt_limiter=FailedAttemptLimiter(security.attempts_per_minute),
+            token_granter=TokenGranter(security, registration, tokens, clients),
+            token_issuer=tokens,
+            signing_key_store=keys,
+            on_revocation=authority.notify_permissions_changed,
+            issuer=tokens.issuer,
+            max_token_lifetime_s=security.token_s,
+            body_timeout_s=config.http.body_timeout_s,
+            catch_up=None if cluster is None else cluster.catch_up,
+        )
+    )
+    stack.callback(server.close)
+    routes = create_oauth_routes(server, config.paths)
+    session_keys = [session_key]
+    if security.old_sessions:
+        log.warning("security.old_sessions lets anyone with a copy of clients.db log in: remove it after the upgrade")
+        session_keys.append(OLD_SESSION_KEY)
+    sharing_routes = create_sharing_routes(server, permissions, session_keys)
+    sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
+    return replace(
+        access_control,
+        oauth_routes=(routes, sharing_routes),
+        unauthenticated_paths=_collect_unauthenticated_paths(config, routes) | sharing_paths,
+        authorization_server=server,
+        session_path=SESSION_URL_PATH,
+    )
+
+
+def _collect_unauthenticated_paths(config: Config, routes: APIRouter) -> frozenset[str]:
+    """Return the paths that need no token: the OAuth endpoints and their metadata."""
+    paths = config.paths
+    endpoint_paths = {paths.register, paths.token, paths.revoke, paths.keys}
+    return frozenset(
+        endpoint_paths | {path for route in routes.routes if _WELL_KNOWN_PREFIX in (path := getattr(route, "path", ""))}
+    )

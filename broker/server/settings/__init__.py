@@ -1,0 +1,1 @@
+"""Checking the settings and putting them in force, at a start, a reload and a takeover."""

@@ -1,0 +1,188 @@
+"""Reloading the settings of a running broker, for SIGHUP and for `triplewire reload`.
+
+Theory of operation. A reload either applies all reloadable sections or changes nothing. So it has three phases:
+
+1. A thread reads and checks the files, with the function that the start uses. Sections are compared by their digests.
+   A setting that only a restart can apply keeps its value, and is reported until then.
+2. The checks that need the stored data run without changing that data. They open the state files of the connectors
+   and the files of the histories, and compute the results of new rules and shapes. The checks of histories, rules and
+   shapes are the first steps of the call in phase 3, so that no update comes between.
+3. One call on the core thread (`core_swap.py`) replaces histories, derivers, triggers and policies between two
+   requests. The connectors change around that call (`Connectors.reconfigure`), and are put back if it fails.
+
+Each reload runs in a task of its own, so that neither a client that disconnects nor a stop interrupts the last phase.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.checks import check_config
+from triplewire.broker.config.locations import locate_invalid_setting
+from triplewire.broker.config.problems import list_problems
+from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
+from triplewire.broker.model import Query
+from triplewire.broker.server.access.credentials import ReloadableCredentials
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
+
+from .applying import swap_core_parts
+from .changes import SectionChanges, describe_expiries, list_differences, take_reloadable_sections
+from .checking import CheckedSettings, check_settings
+from .report import ReloadReport
+from .source import SettingsSource, looks_cut_off
+
+if TYPE_CHECKING:
+    from triplewire.broker.server.wiring import Broker
+
+log = logging.getLogger("triplewire.broker.settings")
+
+
+class SettingsReloader:
+    """The executor of a broker's reloads, one at a time.
+
+    Create the reloader right after the broker has read its settings. It remembers the file's contents at that moment,
+    to recognize later that an editor has saved only a part of the file.
+    """
+
+    def __init__(self, broker: Broker, source: SettingsSource, credentials: ReloadableCredentials) -> None:
+        self._broker = broker
+        self._source = source
+        self._credentials = credentials
+        self._file_contents = source.read_bytes()  # of the settings that are in force
+        self._stream_queries = _load_stream_queries(broker.config)
+        self._lock = asyncio.Lock()
+        self._tasks: set[asyncio.Task[ReloadReport]] = set()
+        self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
+        self._is_running = False
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Accept reloads while the block runs. At its end, wait for the reload that is in progress."""
+        self._is_running = True
+        try:
+            yield
+        finally:
+            self._is_running = False
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def reload_soon(self) -> None:
+        """Start a reload in the background, as for SIGHUP, unless such a reload has yet to read the files.
+
+        The reload is refused if it would delete data. Its result goes only to the log and the health report.
+        """
+        self._background_tasks = [task for task in self._background_tasks if not task.done()]
+        if len(self._background_tasks) < 2:  # of two, one is still waiting for the lock
+            self._background_tasks.append(self._start_task(is_dry_run=False, is_confirmed=False))
+
+    async def reload(self, *, is_dry_run: bool = False, is_confirmed: bool = False) -> dict[str, Any]:
+        """Reload the settings, and return the `ReloadReport` as JSON. A refusal is in the report, and is not raised.
+
+        Args:
+            is_dry_run: Only check the files, and report what would change.
+            is_confirmed: Also apply the changes that delete data.
+
+        Raises:
+            ShuttingDown: The broker is starting or stopping.
+        """
+        if not self._is_running:
+            raise ShuttingDown("the broker is starting or stopping")
+        report = await asyncio.shield(self._start_task(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
+        return report.to_json()
+
+    def _start_task(self, *, is_dry_run: bool, is_confirmed: bool) -> asyncio.Task[ReloadReport]:
+        task = asyncio.create_task(self._reload_and_report(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _reload_and_report(self, *, is_dry_run: bool, is_confirmed: bool) -> ReloadReport:
+        async with self._lock:
+            report = ReloadReport(is_dry_run=is_dry_run)
+            try:
+                await self._reload(report, is_confirmed=is_confirmed)
+            except ConfigError as error:
+                report.errors = [str(problem) for problem in list_problems(error)]
+            except (BrokerError, OSError) as error:
+                report.errors = [str(error)]
+            except Exception as error:  # the health report must not keep showing an earlier success
+                log.exception("the reload failed")
+                report.errors = [f"internal error: {error!r:.200}"]
+            if not is_dry_run:
+                self._broker.status_reporter.last_reload = report
+                if not report.errors:
+                    log.info("reloaded the settings: %s", report.describe_changes())
+                if problem := report.describe_problem():
+                    log.log(logging.ERROR if report.errors else logging.WARNING, "%s", problem)
+            return report
+
+    async def _reload(self, report: ReloadReport, *, is_confirmed: bool) -> None:
+        broker = self._broker
+        self._check_is_running()
+        if not report.is_dry_run:  # a mistake in the settings must not hold up a new certificate
+            self._credentials.reload()
+        settings, contents = await asyncio.to_thread(self._load_settings, report)
+        changes = SectionChanges.between(broker.settings, settings)
+        report.added, report.changed, report.removed = changes.added, changes.changed, changes.removed
+        report.resumed = [name for name in broker.connectors.list_stopped_outputs() if name in changes.unchanged]
+        report.deletions = [
+            *describe_expiries(broker.settings, settings, broker.has_history_file),
+            *broker.connectors.describe_deletions(settings.config, changes.unchanged),
+        ]
+        is_cut_off = looks_cut_off(contents, self._file_contents, has_changed_section=bool(changes.changed))
+        if is_cut_off and (changes.changed or changes.removed):
+            report.deletions.append(f"{self._source.path} is empty or cut off, as while an editor saves it")
+        if report.is_dry_run:
+            return
+        if report.deletions and not is_confirmed:
+            raise ConfigError(f"{'; '.join(report.deletions)}; if that is intended, run `triplewire reload --yes`")
+        self._check_is_running()
+        commit = partial(self._commit, settings, changes, contents)
+        try:
+            report.warnings = await broker.connectors.reconfigure(
+                settings.config, settings.message_converters, changes.unchanged, commit
+            )
+        except (BrokerError, ConfigError, OSError) as error:
+            if broker.settings is not settings:
+                raise
+            # A file has broken since its check. The settings are in force, but some connectors may lag behind.
+            report.warnings = [str(error)]
+            report.needs_restart += ["inputs", "outputs"]
+
+    async def _commit(self, settings: CheckedSettings, changes: SectionChanges, contents: bytes) -> None:
+        with locate_invalid_setting(self._source.path, self._source.overrides):
+            await swap_core_parts(self._broker, settings, changes)
+        self._broker.adopt_settings(settings)
+        self._file_contents = contents
+
+    def _check_is_running(self) -> None:
+        if not self._is_running:
+            raise ShuttingDown("the broker is stopping")
+
+    def _load_settings(self, report: ReloadReport) -> tuple[CheckedSettings, bytes]:
+        """Return the settings that would be in force and the file's contents, and fill in `report.needs_restart`."""
+        with locate_invalid_setting(self._source.path, self._source.overrides):
+            loaded, contents = self._source.load_again()
+            config = take_reloadable_sections(self._broker.config, loaded)
+            report.needs_restart = list_differences(config, loaded)
+            if report.needs_restart:
+                check_settings(loaded)  # the next start must succeed too
+                check_config(config)
+            settings = check_settings(config)
+        queries = _load_stream_queries(config)
+        report.needs_restart += [name for name, query in queries.items() if query != self._stream_queries[name]]
+        return settings, contents
+
+
+def _load_stream_queries(config: Config) -> dict[str, Query]:
+    """Return the queries that streams take from JSAP files, by the setting that names the file."""
+    return {
+        f"streams.{name}.jsap": load_configured_query(f"streams.{name}", stream)
+        for name, stream in config.streams.items()
+        if stream.kind == "subscription" and stream.jsap
+    }

@@ -1,0 +1,86 @@
+"""The files and options from which a broker has read its settings, so that it can read them again."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from triplewire.broker import config
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.text_files import parse_toml
+
+from .checking import check_settings
+
+_QUIET_S = 0.1  # a file that has changed within this time may still be growing
+_MAX_READ_ATTEMPTS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class SettingsSource:
+    """The arguments of `config.load`. The environment is the process's own."""
+
+    path: Path | None = None
+    overrides: tuple[str, ...] = ()
+    engine_jpar: Path | None = None
+    endpoint_jpar: Path | None = None
+
+    def load(self) -> config.Config:
+        """Read the settings. Raise `ConfigError` if they are invalid."""
+        return config.load(
+            self.path,
+            overrides=self.overrides,
+            engine_jpar=self.engine_jpar,
+            endpoint_jpar=self.endpoint_jpar,
+            check_remainder=check_settings,
+        )
+
+    def read_bytes(self) -> bytes:
+        """Return the contents of the settings file, or `b""` if there is no readable, regular file."""
+        with contextlib.suppress(OSError):
+            if self.path is not None and self.path.is_file():
+                return self.path.read_bytes()
+        return b""
+
+    def load_again(self) -> tuple[config.Config, bytes]:
+        """Wait until the settings file has stopped changing, and return the settings and the file's contents.
+
+        Raises:
+            ConfigError: The settings are invalid, or cannot be read a second time.
+        """
+        for path in (self.path, self.engine_jpar, self.endpoint_jpar):
+            if path is not None and path.exists() and not path.is_file():
+                raise ConfigError(f"{path} is no regular file, so the broker cannot read it again")
+        for _ in range(_MAX_READ_ATTEMPTS):
+            contents = self.read_bytes()
+            time.sleep(self._measure_wait_s())
+            if self.read_bytes() == contents:
+                loaded = self.load()
+                if self.read_bytes() == contents:
+                    return loaded, contents
+        raise ConfigError(f"{self.path} keeps changing; reload when it has been saved")
+
+    def _measure_wait_s(self) -> float:
+        try:
+            age_s = _QUIET_S if self.path is None else time.time() - self.path.stat().st_mtime
+        except OSError:
+            return 0.0
+        return min(max(_QUIET_S - age_s, 0.0), _QUIET_S)
+
+
+def looks_cut_off(contents: bytes, earlier_contents: bytes, *, has_changed_section: bool) -> bool:
+    """Return whether a settings file seems to be only partly saved, although it is valid TOML.
+
+    That is the case if the file has lost all its settings. It is also the case if `contents` is a prefix of
+    `earlier_contents` that ends within a line or within a section. The caller detects the latter, and passes
+    `has_changed_section`. A file that has lost whole sections at its end looks like a deliberate deletion, and does not
+    count.
+    """
+    if contents == earlier_contents:
+        return False
+    if not parse_toml(contents):
+        return True
+    rest = earlier_contents.removeprefix(contents)
+    ends_within_line = not contents.endswith(b"\n") and not rest.startswith((b"\n", b"\r"))
+    return rest != earlier_contents and bool(rest.strip()) and (ends_within_line or has_changed_section)

@@ -1,0 +1,1 @@
+"""Assembly of a server's streams, their port and their overlay node."""
