@@ -1,0 +1,90 @@
+"""The life cycle of the *parts* of a broker, which are the features whose settings can be reloaded.
+
+Theory of operation. A part is created without any section, so **a start is a reload from nothing**. A start, a reload
+and a takeover on Kafka all take the parts, in a fixed order, through the same phases:
+
+1. **Check.** Each part builds its sections from the settings, and opens no data. `triplewire config` ends here.
+2. **Plan.** Each part compares those sections with its stored data, within limits, and returns a `Change`. Planning
+   changes nothing. `--dry-run` ends here, and so does a reload that lacks a confirmation.
+3. **Prepare.** Each change does its slow work while the broker serves. It then pauses the work that was built from the
+   old settings.
+4. **Commit.** One call on the core thread switches all parts, so each request meets either the old settings or the new.
+   If one change fails, the earlier ones are undone.
+
+`broker/server/parts/part.py` has the interface of a part, and `broker/server/settings/applying.py` runs the phases.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+from dataclasses import dataclass, field
+from typing import Any
+
+from .model import CoreRequestOutcome
+
+
+class Reason(enum.Enum):
+    """The occasion on which settings are put in force."""
+
+    START = enum.auto()  # no port is open yet, and the stored data may come from any settings
+    RELOAD = enum.auto()
+    TAKEOVER = enum.auto()  # this broker has become the writer on Kafka, and its settings are unchanged
+
+
+@dataclass(slots=True)
+class Transaction:
+    """The state that all changes share during their commit.
+
+    Attributes:
+        undo: The callbacks that restore the old settings, on the core thread, if a later change fails.
+        outcome: The result and the notifications of what the changes have written to the dataset so far.
+    """
+
+    undo: contextlib.ExitStack
+    outcome: CoreRequestOutcome = field(default_factory=CoreRequestOutcome)
+
+
+class Change:
+    """One part's step from the settings in force to new ones. This base class changes nothing.
+
+    A change may be dropped unused, so it must acquire resources only in `prepared`.
+
+    Attributes:
+        confirmations: The harm that the change may do, such as a deletion. A reload then needs `--yes`.
+        warnings: What looks wrong or has not worked. The change can add to the list until `prepared` has ended.
+        resumed: The full names of unchanged sections that had stopped, and that the change starts again.
+    """
+
+    def __init__(self) -> None:
+        self.confirmations: list[str] = []
+        self.warnings: list[str] = []
+        self.resumed: list[str] = []
+
+    def prepared(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return the context in which the commit happens, on the event loop.
+
+        Entering it does the slow work, and pauses whatever was built from the old settings. If the block raises, the
+        part must continue with the old settings. Otherwise the new ones are in force, and leaving must not raise.
+        """
+        return contextlib.nullcontext()
+
+    def commit(self, transaction: Transaction) -> None:
+        """Switch to the new settings, on the core thread and between two requests. All updates wait meanwhile.
+
+        Raises:
+            BrokerError, ConfigError: The new settings cannot be put in force.
+        """
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """What a part contributes to `/health`, and through it to `/metrics`.
+
+    Attributes:
+        report: The counters and gauges, by their key in `/health`, such as `triggers`.
+        problems: What is failing now, by component. An empty text is no problem.
+    """
+
+    report: dict[str, Any] = field(default_factory=dict)
+    problems: dict[str, str] = field(default_factory=dict)
