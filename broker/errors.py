@@ -30,6 +30,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
       Overloaded                           the client should retry after Retry-After
         TooManyRequests               429
         DeadlineExceeded              504
+          UpdateTimedOut                   limits.update_s; nothing has changed
         ShuttingDown                  503
         NotTheJournalWriter           503  another broker is the writer; nothing has changed
         UpdateOutcomeUnknown          503  the writer changed; the update may have been applied
@@ -277,6 +278,10 @@ class DeadlineExceeded(Overloaded):
 
     code = "timeout"
     status = 504
+
+
+class UpdateTimedOut(DeadlineExceeded):
+    """An update's own work took longer than `limits.update_s`, so the update has changed nothing."""
 
 
 class ShuttingDown(Overloaded):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
 from triplewire.gates.connectors.connectors import Connectors
-from triplewire.gates.connectors.inputs.post import Post, PostOutcome
+from triplewire.gates.connectors.inputs.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.post_gate import send_outcome
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -24,9 +24,6 @@ if TYPE_CHECKING:
     from .shared_writes import ElectedWriterRouter
 
 SUBPATH = "/posts"
-# Idempotency keys that a broker generates have a separate owner, so that they do not evict the keys of a sender.
-# No client can register a name with a no-break space.
-_OWNER_OF_GENERATED_KEYS = "posts\N{NO-BREAK SPACE}"
 
 
 class PostRouter:
@@ -52,7 +49,7 @@ class PostRouter:
             if post.idempotency_key:
                 return await self._deliver_to_writer(self._writer, post)
             # The post is repeated if the writer changes.
-            post = post._replace(sender=_OWNER_OF_GENERATED_KEYS, idempotency_key=uuid.uuid4().hex)
+            post = post._replace(sender=OWNER_OF_GENERATED_KEYS, idempotency_key=uuid.uuid4().hex)
             return (await self._deliver_to_writer(self._writer, post))._replace(replayed=False)
         if self._leader is not None and self._connectors.runs_at_leader(post.input_name):
             return await _forward(self._leader, post, is_for_writer=False)

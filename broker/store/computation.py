@@ -19,7 +19,7 @@ from typing import TypeAlias
 from pyoxigraph import Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, EvaluationTooSlow, RequestTooLarge
+from triplewire.broker.errors import CannotRunInline, EvaluationTooSlow, RequestTooLarge, UpdateTimedOut
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
@@ -55,7 +55,7 @@ class ComputationRunner:
 
         Raises:
             CannotRunInline: The computation is too long for the event loop.
-            DeadlineExceeded: It takes longer than `timeout_s`.
+            UpdateTimedOut: It takes longer than `timeout_s`.
             RequestTooLarge: Its result is too large.
             StoreError: The fork failed.
         """
@@ -89,7 +89,7 @@ class ComputationRunner:
     def _check_deadline(self, deadline: float, timeout_s: float, location: str) -> None:
         if time.monotonic() > deadline:
             place = f", last in {self._location_words} {location}" if location else ""
-            raise DeadlineExceeded(
+            raise UpdateTimedOut(
                 f"{self._name} took longer than {timeout_s:g} s (limits.update_s){place}: nothing has changed"
             )
 
@@ -98,7 +98,7 @@ def _compute_and_encode(compute: Computation, checkpoint: Callable[[str], None])
     """Return the pickled error, or the result in chunks of N-Quads, between which the parent releases the GIL."""
     try:
         quad_sets = compute(checkpoint)
-    except (RequestTooLarge, DeadlineExceeded) as error:
+    except (RequestTooLarge, UpdateTimedOut) as error:
         return pickle.dumps(error)
     return pickle.dumps([_encode_quads(quads) for quads in quad_sets])
 

@@ -19,10 +19,10 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import (
     BackgroundPreferred,
     CannotRunInline,
-    DeadlineExceeded,
     EvaluationTooSlow,
     RequestTooLarge,
     TooManyRowsForCore,
+    UpdateTimedOut,
 )
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Term, VariableValues
 from triplewire.broker.readers.dry_run import execute_dry_run
@@ -152,7 +152,7 @@ class TimeLimitedQueryEvaluator:
 
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
-            DeadlineExceeded: The update takes longer than `limits.update_s`.
+            UpdateTimedOut: The update takes longer than `limits.update_s`.
             RequestTooLarge: The solutions exceed `limits.result_bytes`.
         """
         if self.is_on_event_loop:
@@ -180,7 +180,7 @@ class TimeLimitedQueryEvaluator:
             )
             return collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
         except EvaluationTooSlow as error:
-            raise DeadlineExceeded(
+            raise UpdateTimedOut(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): "
                 "nothing has changed"
             ) from error

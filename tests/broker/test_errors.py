@@ -77,6 +77,7 @@ CODES = {
     "Overloaded": ("overloaded", 503),
     "TooManyRequests": ("too_many_requests", 429),
     "DeadlineExceeded": ("timeout", 504),
+    "UpdateTimedOut": ("timeout", 504),
     "ShuttingDown": ("shutting_down", 503),
     "NotTheJournalWriter": ("not_the_writer", 503),
     "JournalTopicDamaged": ("journal_damaged", 503),

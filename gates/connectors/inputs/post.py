@@ -11,6 +11,9 @@ from triplewire.broker.outbound.server_login import read_password
 from triplewire.broker.rights import ALL_RIGHTS, Rights, hash_token
 from triplewire.gates.bearer import parse_bearer_token
 
+# Idempotency keys that a broker generates have a separate owner, so that they do not evict the keys of a sender.
+# No client can register a name with a no-break space.
+OWNER_OF_GENERATED_KEYS = "posts\N{NO-BREAK SPACE}"
 _MIN_SECRET_CHARACTERS = 16
 
 
