@@ -77,6 +77,7 @@ COMMANDS_BY_HELP_SECTION = {
         "top": LazyCommand(".top", "Show load, latency and queues"),
         "dashboards": LazyCommand(".dashboards", "Check, print and deploy dashboards"),
         "jsap": LazyCommand(".jsap", "Check an application profile"),
+        "npm": LazyCommand(".npm", "Package the JavaScript client"),
         "mcp": LazyCommand(".mcp", "Serve a broker to language models"),
     },
     "Older names": {

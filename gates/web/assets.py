@@ -15,6 +15,8 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 from pathlib import PurePosixPath
 
+from .client_module import build_client_module
+
 ASSETS_URL_PATH = "/page"
 JS_CLIENT_URL_PATH = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
 _MEDIA_TYPES_BY_SUFFIX = {
@@ -58,13 +60,14 @@ def load_page_assets() -> AssetBundle:
     # The page shares the description of a dashboard with the command line. Not all browsers can import JSON.
     schema = files("triplewire.clients.dashboards").joinpath("schema.json").read_bytes()
     schema_module = ("dashboards/schema.js", b"export default " + schema)
-    return build_bundle([*_read_static_files(files(__package__).joinpath("page")), schema_module])
+    client_module = ("triplewire.js", load_javascript_client_asset().content)
+    return build_bundle([*_read_static_files(files(__package__).joinpath("page")), schema_module, client_module])
 
 
+@cache
 def load_javascript_client_asset() -> Asset:
     """Return the JavaScript client library that other sites can import."""
-    name = JS_CLIENT_URL_PATH.removeprefix("/")
-    return Asset.from_file(name, files(__package__).joinpath("client", name).read_bytes())
+    return Asset.from_file(JS_CLIENT_URL_PATH, build_client_module())
 
 
 def public_paths() -> frozenset[str]:

@@ -12,7 +12,7 @@ from .requirements import program
 MODULE = Path(__file__).parents[2] / "gates" / "web" / "client" / "triplewire.js"
 _PRELUDE = f"""
 import assert from "node:assert/strict";
-import {{ HistoryIncomplete, Iri, Literal, TokenError, Triplewire, sparql, termsOf }}
+import {{ ConnectionLost, HistoryIncomplete, Iri, Literal, TokenError, Triplewire, sparql, termsOf }}
   from {json.dumps(MODULE.as_uri())};
 async function until(condition) {{
   for (const deadline = Date.now() + 30_000; !condition(); ) {{

@@ -4,24 +4,109 @@ export type Value = string | number | bigint | boolean | Date;
 /** A row of results. Unbound variables are omitted. */
 export type Row = Record<string, Value>;
 
+/** A row of a client with `rows: "terms"`. Its members go back into `sparql` exactly as they are stored. */
+export type TermRow = Record<string, Iri | Literal | BlankNode>;
+
+/** A row of a client with `rows: "json"`, as in the SPARQL Query Results JSON Format. */
+export type JsonRow = Record<string, { type: string; value: string; datatype?: string; "xml:lang"?: string }>;
+
+/** The type of a row for each value of the option `rows`. */
+export interface RowFormats {
+  values: Row;
+  terms: TermRow;
+  json: JsonRow;
+}
+
+/**
+ * - "loading": there are no results yet.
+ * - "live": the rows are current.
+ * - "behind": the rows may lack an update, usually because the broker evaluates the query in the background.
+ * - "offline": the rows are the last known ones, and the client is retrying.
+ * - "failed": the broker has refused or ended the subscription.
+ */
+export type Status = "loading" | "live" | "behind" | "offline" | "failed";
+
+export interface LiveState<R = Row> {
+  /** The results in the query's order. A row stays the same object until it changes. */
+  readonly rows: readonly R[];
+  readonly status: Status;
+  /** Why the subscription has failed, or is being retried. */
+  readonly error?: BrokerError;
+}
+
+/** The state of a query as a store. It is subscribed while it has readers. */
+export interface LiveQuery<R = Row> {
+  /** Call `reader` with the current state and each later one. Return a function that stops the calls. */
+  subscribe(reader: (state: LiveState<R>) => void): () => void;
+  getSnapshot(): LiveState<R>;
+}
+
+/** Parameters of the SPARQL protocol, such as `default-graph-uri` or `using-graph-uri`. */
+export type ProtocolParameters = Record<string, string | readonly string[]>;
+
+export interface SubscribeOptions {
+  /** Receives a `TokenError`, or the error that has ended the subscription. The default logs the error. */
+  failed?: (error: BrokerError) => void;
+  onStatus?: (status: Status, error?: BrokerError) => void;
+  parameters?: ProtocolParameters;
+}
+
+export interface UpdateOptions {
+  /** An idempotency key of your own, with which you can repeat an update whose outcome is unknown. */
+  key?: string;
+  parameters?: ProtocolParameters;
+}
+
+/** The effect of an update. A number is null if the broker does not know it, or does not tell this client. */
+export interface Receipt {
+  /** The numbers of quads, in the graphs that the client may read. */
+  added: number | null;
+  removed: number | null;
+  notifications: number | null;
+}
+
+/** An OAuth token response. The client caches its token, and replaces it before it expires. */
+export interface TokenResponse {
+  access_token: string;
+  expires_in?: number;
+}
+
+type TokenResult = string | TokenResponse | null | undefined;
+
+/** A bearer token, or a function that returns one. `refused` says that the broker has refused the last token. */
+export type TokenSource = string | ((context: { refused: boolean }) => TokenResult | Promise<TokenResult>);
+
 export interface Change<R = Row> {
   added: R[];
   removed: R[];
-  /** All results after this change. Only valid until the next change arrives. */
+  /** All results after this change, in the query's order. Only valid until the next change arrives. */
   readonly rows: R[];
   /** Whether these are the initial results. */
   first: boolean;
+  /** The names of the columns. */
+  variables: string[];
+  /** Whether `rows` follows an ORDER BY. Otherwise new rows come last. */
+  ordered: boolean;
 }
 
-/** Live results that work with React's `useSyncExternalStore` and as a Svelte store. */
+/** A store like `LiveQuery`, of the rows alone. */
 export interface Store<R = Row> {
   subscribe(reader: (rows: R[]) => void): () => void;
   getSnapshot(): R[];
 }
 
-export interface Options {
-  /** A bearer token, or a function that returns one for each request. */
-  token?: string | (() => string | Promise<string>);
+export interface Options<Format extends keyof RowFormats = "values"> {
+  token?: TokenSource;
+  /** What a row holds: JavaScript "values" (the default), exact RDF "terms", or SPARQL's "json". */
+  rows?: Format;
+  /** For how many milliseconds an update is retried; 30,000 by default. */
+  retryMs?: number;
+  /** How many milliseconds an update waits for one response; 120,000 by default. */
+  timeoutMs?: number;
+  /** The broker's section `[paths]`, if it differs from the default. */
+  paths?: { query?: string; update?: string; subscribe?: string; token?: string };
+  /** The function that sends HTTP requests, in place of the global one. */
+  fetch?: (url: string, options: RequestInit) => Promise<Response>;
   /** The WebSocket class to use if there is no global one, such as `ws` for Node before 22. */
   WebSocket?: new (
     url: string,
@@ -34,7 +119,16 @@ export interface Options {
 export class BrokerError extends Error {
   readonly code: string;
   readonly status: number;
+  /** The message without the code and the status. */
+  readonly description: string;
+  /** For an update: whether the broker may have applied it nevertheless. */
+  readonly mayBeApplied?: boolean;
+  /** For an update that validation has refused: the violations. */
+  readonly results?: unknown[];
 }
+
+/** A subscription has lost its connection, or an update or a login has got no response. Its `status` is 0. */
+export class ConnectionLost extends BrokerError {}
 
 /** The token function failed for a subscription, which is still active and is retried. Its `status` is 0. */
 export class TokenError extends BrokerError {
@@ -112,6 +206,8 @@ export class Literal {
   readonly value: string;
   readonly datatype?: string;
   readonly language?: string;
+  /** Return the number, boolean or Date that the literal stands for, or else its text. */
+  toValue(): Value;
 }
 
 /** A blank node or a triple term, as in SPARQL's JSON results. `sparql` throws a TypeError for it. */
@@ -120,33 +216,77 @@ export interface OtherTerm {
   readonly value: unknown;
 }
 
+export interface BlankNode extends OtherTerm {
+  readonly type: "bnode";
+  readonly value: string;
+}
+
+/** A term of the RDF/JS data model. */
+export interface RdfJsTerm {
+  readonly termType: string;
+  readonly value: string;
+  equals(other: never): boolean;
+}
+
+declare const fragmentBrand: unique symbol;
+
+/** A part of a query or update, for use in another template. */
+export interface Fragment {
+  readonly [fragmentBrand]: true;
+}
+
 export type Term = Iri | Literal | OtherTerm;
 
 /** Return the exact terms of a row, to use them in `sparql`. Throws a TypeError for a copy of a row. */
 export function termsOf<R extends object>(row: R): { [Name in keyof R]: Term };
 
-/** Build a query or update in which no value can change the syntax. Arrays and sets are for IN and VALUES. */
-export function sparql(
-  texts: TemplateStringsArray,
-  ...values: (Value | Term | readonly (Value | Term)[] | ReadonlySet<Value | Term>)[]
-): string;
+type SingleValue = Value | Term | RdfJsTerm;
+export type TemplateValue = SingleValue | Fragment | readonly SingleValue[] | ReadonlySet<SingleValue>;
 
-export class Triplewire {
+/** Build a query or update in which no value can change the syntax. Arrays and sets are for IN and VALUES. */
+export function sparql(texts: TemplateStringsArray, ...values: TemplateValue[]): string;
+export namespace sparql {
+  /** Build a part for another template. The result of `sparql` itself is a string, and would become a literal. */
+  function fragment(texts: TemplateStringsArray, ...values: TemplateValue[]): Fragment;
+  /** Join fragments or values, by default with spaces. */
+  function join(parts: Iterable<SingleValue | Fragment>, separator?: Fragment): Fragment;
+}
+
+declare const rowFormat: unique symbol;
+
+export class Triplewire<Format extends keyof RowFormats = "values"> {
+  readonly [rowFormat]?: Format;
   /** Create a client for the broker at an HTTP URL. In a browser, the default is the page's origin. */
-  constructor(url?: string | URL, options?: Options);
+  constructor(url?: string | URL, options?: Options<Format>);
   /** Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
-  query<R = Row>(text: string): Promise<R[]>;
-  update(text: string): Promise<void>;
+  query<R = RowFormats[Format]>(text: string): Promise<R[]>;
+  /** Apply an update once, after this client's earlier ones. Resolve when this client's live rows include it. */
+  // biome-ignore lint/suspicious/noConfusingVoidType: the result stays assignable to Promise<void>, as in version 0.4
+  update(text: string, options?: UpdateOptions): Promise<Receipt & void>;
   /** Return the histories that the broker records and the client may read. */
   histories(): Promise<History[]>;
   /** Return points of a history, with `key`, `time` and `value`, or with aggregates in place of `value`. */
-  points<R = Row>(name: string, options?: PointOptions): Promise<R[]>;
-  /** Subscribe to a query, and return a function that unsubscribes. The subscription resumes after a lost connection. */
-  subscribe<R = Row>(
+  points<R = RowFormats[Format]>(name: string, options?: PointOptions): Promise<R[]>;
+  /** Call `listener` with the initial results and each change. Return a function that unsubscribes. */
+  subscribe<R = RowFormats[Format]>(
     query: string,
     listener: (change: Change<R>) => void,
-    failed?: (error: BrokerError) => void,
+    options?: SubscribeOptions | SubscribeOptions["failed"],
   ): () => void;
-  store<R = Row>(query: string, failed?: (error: BrokerError) => void): Store<R>;
+  /** Return a store of a query's rows and status. While it loads, it has the rows of `previous`. */
+  live<R = RowFormats[Format]>(
+    query: string,
+    options?: { previous?: LiveQuery<R> | null; parameters?: ProtocolParameters },
+  ): LiveQuery<R>;
+  store<R = RowFormats[Format]>(query: string, failed?: (error: BrokerError) => void): Store<R>;
+  /** Change to a client that is registered at the broker, and keep its token fresh. Reject if the secret is wrong. */
+  logIn(clientId: string, secret: string): Promise<void>;
+  /** Continue without a token. */
+  logOut(): void;
+  /** Change the user. All subscriptions lose their rows at once, and start again. */
+  setToken(token: TokenSource | undefined): void;
+  /** Present the token function's current token, or new cookies, to the broker. Retry failed live queries. */
+  refreshToken(): void;
+  /** End all subscriptions. Queued updates are still sent. */
   close(): void;
 }

@@ -1,0 +1,173 @@
+// The client's public methods. triplewire.d.ts documents them.
+
+import { Connection } from "./connection.js";
+import { TokenError, callApplication } from "./errors.js";
+import { fetchHistories, fetchPoints } from "./histories.js";
+import { Http } from "./http.js";
+import { LiveQuery } from "./live_query.js";
+import { Login, requestToken } from "./login.js";
+import { parseTriples } from "./n_triples.js";
+import { Outbox } from "./outbox.js";
+import { ROW_FORMATS } from "./rows.js";
+import { XSD } from "./terms.js";
+
+const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
+
+const logError = error => console.error(error);
+/** Return whether the callback `failed` of `subscribe` and `store` is told of an error. */
+const isFailure = (status, error) => (status === "failed" ? error.code !== "closed" : error instanceof TokenError);
+
+export class Triplewire {
+  #http;
+  #toRow;
+  #login;
+  #loginCount = 0;
+  #outbox;
+  #connection;
+
+  constructor(url = globalThis.location?.origin ?? "http://localhost:8000", options = {}) {
+    const { token, rows = "values", heartbeatMs = 15_000, retryMs = 30_000, timeoutMs = 120_000 } = options;
+    for (const [name, value] of Object.entries({ heartbeatMs, retryMs, timeoutMs })) {
+      if (!(value >= 0 && value < 2 ** 31)) throw new RangeError(`${name} must be from 0 to 2 ** 31 - 1`);
+    }
+    this.#toRow = ROW_FORMATS.get(rows);
+    if (!this.#toRow) throw new TypeError(`rows must be one of ${[...ROW_FORMATS.keys()].join(", ")}`);
+    this.#http = new Http(url, options.paths, options.fetch);
+    this.#login = this.#createLogin(token);
+    this.#outbox = new Outbox(this.#http, retryMs, timeoutMs);
+    const createSocket = () => {
+      const WebSocket = options.WebSocket ?? globalThis.WebSocket;
+      if (!WebSocket)
+        throw new TypeError("there is no global WebSocket: pass the class of the package ws as an option");
+      return new WebSocket(this.#http.socketUrl);
+    };
+    this.#connection = new Connection(createSocket, heartbeatMs, this.#login);
+  }
+
+  async query(text) {
+    const headers = { "Content-Type": "application/sparql-query", Accept: RESULT_FORMATS };
+    const response = await this.#request(this.#http.paths.query, headers, { method: "POST", body: text });
+    if (/n-triples/i.test(response.headers.get("Content-Type"))) {
+      return parseTriples(await response.text()).map(this.#toRow);
+    }
+    const results = await response.json();
+    if (!("boolean" in results)) return results.results.bindings.map(this.#toRow);
+    return [this.#toRow({ boolean: { type: "literal", value: String(results.boolean), datatype: `${XSD}boolean` } })];
+  }
+
+  async update(text, options = {}) {
+    const { receipt, quads, replayed, notifications } = await this.#outbox.send(text, this.#login, options);
+    if (receipt) await this.#connection.waitForUpdate(receipt.position);
+    // An older broker sends no receipt, and counts nothing in its response to a retry.
+    const counts = receipt ?? (replayed ? undefined : quads);
+    return {
+      added: counts?.added ?? null,
+      removed: counts?.removed ?? null,
+      notifications: replayed ? null : (notifications ?? null),
+    };
+  }
+
+  histories() {
+    return fetchHistories(this.#request);
+  }
+
+  points(name, options = {}) {
+    return fetchPoints(this.#request, this.#toRow, name, options);
+  }
+
+  subscribe(query, listener, options) {
+    const {
+      failed = logError,
+      onStatus,
+      parameters,
+    } = typeof options === "function" ? { failed: options } : (options ?? {});
+    const toRows = bindings => bindings.map(this.#toRow);
+    const unsubscribe = () => this.#connection.unsubscribe(subscription);
+    const subscription = this.#connection.subscribe(query, parameters, {
+      onChange({ added, removed, first }) {
+        const { results } = subscription;
+        listener({
+          added: toRows(added),
+          removed: toRows(removed),
+          first,
+          variables: results.variables,
+          ordered: results.isOrdered,
+          get rows() {
+            return toRows(results.list());
+          },
+        });
+      },
+      onStatus(status, error) {
+        if (status === "failed") unsubscribe();
+        callApplication(onStatus, status, error);
+        if (isFailure(status, error)) failed(error);
+      },
+    });
+    return unsubscribe;
+  }
+
+  live(query, options = {}) {
+    return new LiveQuery(this.#connection, this.#toRow, query, options);
+  }
+
+  store(query, failed = logError) {
+    const live = this.live(query);
+    let lastError;
+    const subscribe = reader => {
+      let lastRows;
+      return live.subscribe(({ rows, status, error }) => {
+        if (rows !== lastRows) reader((lastRows = rows));
+        if (error !== lastError && isFailure(status, error)) failed((lastError = error));
+      });
+    };
+    return { subscribe, getSnapshot: () => live.getSnapshot().rows };
+  }
+
+  async logIn(clientId, secret) {
+    const count = ++this.#loginCount;
+    const login = this.#createLogin(() => requestToken(this.#http, clientId, secret));
+    await login.getToken();
+    if (count !== this.#loginCount) throw new Error("a later login or logout has replaced this login");
+    this.#useLogin(login);
+  }
+
+  logOut() {
+    this.setToken(undefined);
+  }
+
+  setToken(token) {
+    this.#loginCount++;
+    this.#useLogin(this.#createLogin(token));
+  }
+
+  refreshToken() {
+    this.#login.clearCache();
+    this.#connection.refreshToken();
+  }
+
+  close() {
+    this.#connection.close();
+  }
+
+  #createLogin(source) {
+    return new Login(source, (login, token) => this.#connection.checkUser(login, token));
+  }
+
+  #useLogin(login) {
+    this.#login = login;
+    this.#connection.changeUser(login);
+  }
+
+  /** Send a request that only reads. If the broker refuses the token, try once more with a new one. */
+  #request = async (path, headers, options) => {
+    const login = this.#login;
+    const token = await login.getToken();
+    try {
+      return await this.#http.request(path, token, headers, options);
+    } catch (error) {
+      if (error.status !== 401 || !login.canRenew) throw error;
+      login.reportRefusal(token);
+      return this.#http.request(path, await login.getToken(), headers, options);
+    }
+  };
+}

@@ -1,0 +1,59 @@
+// The client's errors, and which of them may pass.
+
+// The codes are needed because a WebSocket has them with SEPA's status 500.
+const TEMPORARY_CODES = new Set(["too_many_requests", "overloaded", "shutting_down", "timeout", "sparql11_endpoint"]);
+const TEMPORARY_STATUSES = new Set([429, 502, 503, 504]);
+
+/** An error response from the broker, or from a proxy in front of it. */
+export class BrokerError extends Error {
+  constructor({ error, status_code: status, error_description: description = error, results }) {
+    super(`${description} (${error}, ${status})`);
+    this.code = error;
+    this.status = status;
+    this.description = description;
+    if (results) this.results = results;
+  }
+}
+
+/** A lost connection, or a missing response. An update that fails in this way may have been applied. */
+export class ConnectionLost extends BrokerError {
+  constructor(description, cause) {
+    super({ error: "connection_lost", status_code: 0, error_description: description });
+    this.message = description;
+    this.cause = cause;
+  }
+}
+
+/** The token function failed for a subscription. The subscription is still active, and the client tries again. */
+export class TokenError extends BrokerError {
+  constructor(cause) {
+    const description = `the token function failed: ${cause?.message ?? cause}`;
+    super({ error: "token_failed", status_code: 0, error_description: description });
+    this.cause = cause;
+  }
+}
+
+/** The broker lacks the points of a part of the requested period. */
+export class HistoryIncomplete extends BrokerError {
+  constructor(name, periods) {
+    const texts = periods.map(({ from, to }) => `${from?.toISOString() ?? ".."}/${to?.toISOString() ?? ".."}`);
+    const description = `this broker lacks the points of ${name} for ${texts.join(", ")}`;
+    super({ error: "history_incomplete", status_code: 0, error_description: description });
+    this.periods = periods;
+  }
+}
+
+/** Return whether the same request may succeed later. */
+export const isTemporary = error =>
+  error instanceof ConnectionLost || TEMPORARY_STATUSES.has(error.status) || TEMPORARY_CODES.has(error.code);
+
+/** Call the application's callback. An exception is reported as uncaught, and does not interrupt the client. */
+export function callApplication(callback, ...values) {
+  try {
+    callback?.(...values);
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
+}

@@ -1,0 +1,146 @@
+// The template tag that builds SPARQL, in which no value can change the syntax.
+//
+// `sparql` returns a plain string, so that queries can be compared and used as keys. A plain string cannot be told from
+// a user's text, so a part that is meant for another template has its own class, Fragment. Fragments are joined before
+// any value is written, because the form of a value depends on its position in the whole text.
+
+import { EMPTY_LIST, INVALID_IRI_CHARACTER, Iri, serializeTerm } from "./terms.js";
+
+const MAX_RECENT_TEXTS = 100;
+const MAX_RECENT_TEXT_CHARS = 2000;
+// The last results of `sparql`. As a condition in another template, such a string would silently be true for all rows.
+const recentTexts = new Set();
+
+/** A part of a query or update: texts with a value between each two. Nested fragments are flattened. */
+class Fragment {
+  texts = [""];
+  values = [];
+
+  constructor(texts, values) {
+    this.#appendTemplate({ texts, values });
+  }
+
+  #appendTemplate({ texts, values }) {
+    texts.forEach((text, index) => {
+      if (index > 0) this.#appendValue(values[index - 1]);
+      this.texts[this.texts.length - 1] += text;
+    });
+  }
+
+  #appendValue(value) {
+    if (value instanceof Fragment) {
+      this.#appendTemplate(value);
+      // A comment at the end of a fragment must not swallow what follows.
+      this.texts[this.texts.length - 1] += /#.*$/.test(value.texts.at(-1)) ? "\n" : " ";
+    } else {
+      this.values.push(value);
+      this.texts.push("");
+    }
+  }
+
+  toString() {
+    const positions = classifyPositions(this.texts);
+    return this.texts.reduce(
+      (result, text, index) => `${result}${serializeValue(this.values[index - 1], positions[index - 1])}${text}`,
+    );
+  }
+}
+
+/** Build a query or update:  sparql`INSERT DATA { ${new Iri(room)} ex:t ${21.5} }` */
+export function sparql(texts, ...values) {
+  const text = String(new Fragment(texts, values));
+  if (text && text.length <= MAX_RECENT_TEXT_CHARS) recentTexts.add(text);
+  if (recentTexts.size > MAX_RECENT_TEXTS) recentTexts.delete(recentTexts.values().next().value);
+  return text;
+}
+
+/** Build a part for another template:  sparql.fragment`FILTER(?t > ${limit})` */
+sparql.fragment = (texts, ...values) => {
+  if (!Array.isArray(texts?.raw)) throw new TypeError("sparql.fragment is a template tag, and takes no string");
+  return new Fragment(texts, values);
+};
+
+/** Join fragments or values into one fragment, with a fragment between each two. */
+sparql.join = (parts, separator = sparql.fragment``) => {
+  if (!(separator instanceof Fragment)) throw new TypeError("the separator must be made with sparql.fragment");
+  const values = [...parts].flatMap(part => [separator, part]).slice(1);
+  return new Fragment(Array(values.length + 1).fill(" "), values);
+};
+
+// The tokens of a template, in which \0 marks a value. No token reaches across a value.
+const TOKEN = new RegExp(
+  [
+    /#[^\n\r\0]*/,
+    /"""(?:\\[^\0]|[^\\\0])*?"""|'''(?:\\[^\0]|[^\\\0])*?'''/,
+    /"(?:\\[^\0]|[^"\\\0])*"|'(?:\\[^\0]|[^'\\\0])*'/,
+    /<[^<>"{}|^`\x00-\x20]*>/,
+    /[?$][\w\x80-\uffff]+/,
+    /[\w:\x80-\uffff](?:\.*(?:[\w:%\x80-\uffff-]|\\[^\0]))*/,
+    /!=|\S/,
+  ]
+    .map(pattern => pattern.source)
+    .join("|"),
+  "g",
+);
+const STARTS_TERM = /^(?:[\0?$"'[(^+\d-]|<.|(?:a|true|false|!)$)|:/;
+const BEFORE_IRI = /^(?:GRAPH|FROM|NAMED|WITH|USING|DESCRIBE)$/i;
+const BEFORE_CONDITION = /^(?:FILTER|HAVING|IF|BY|ASC|DESC|[&|!(])$/i;
+
+/**
+ * Classify the position of each value in a template: "count", "list" (of IN), "data" (of VALUES), "condition" (of
+ * FILTER, HAVING or ORDER BY), "iri" or "term".
+ */
+function classifyPositions(texts) {
+  const template = texts.map(text => text.replaceAll("\0", " ")).join("\0");
+  const tokens = (template.match(TOKEN) ?? []).filter(token => token[0] !== "#");
+  const positions = [];
+  const brackets = []; // the open brackets; "data" is the brace of VALUES
+  let isAfterValues = false;
+  tokens.forEach((token, index) => {
+    if (token === "\0") positions.push(classifyPosition(tokens, index, brackets.at(-1)));
+    else if (/^VALUES$/i.test(token)) isAfterValues = true;
+    else if (token === "(" || token === "[") brackets.push(token);
+    else if (token === ")" || token === "]" || token === "}") brackets.pop();
+    else if (token === "{") {
+      brackets.push(isAfterValues ? "data" : token);
+      isAfterValues = false;
+    }
+  });
+  return positions;
+}
+
+function classifyPosition(tokens, index, bracket) {
+  const [before = "", after = ""] = [tokens[index - 1], tokens[index + 1]];
+  if (/^(?:LIMIT|OFFSET)$/i.test(before)) return "count";
+  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") return "list";
+  if (bracket === "data") return "data";
+  const startsCondition = /^[&|!]$/.test(before) || (before === "(" && BEFORE_CONDITION.test(tokens[index - 2]));
+  if (bracket === "(" && startsCondition && /^[&|),]$/.test(after)) return "condition";
+  // In a triple, only the subject and the predicate are directly followed by another term.
+  const startsTriple = (bracket === "{" || bracket === "[") && STARTS_TERM.test(after);
+  return startsTriple || BEFORE_IRI.test(before) ? "iri" : "term";
+}
+
+function serializeValue(value, position) {
+  if (position === "count") {
+    if (/^\d+$/.test(value)) return ` ${value} `;
+    throw new TypeError(`LIMIT and OFFSET take a non-negative integer, not ${value}`);
+  }
+  if (position === "condition" && recentTexts.has(value)) {
+    throw new TypeError(`${JSON.stringify(value)} would become a string: build it with sparql.fragment to nest it`);
+  }
+  if (Array.isArray(value) || value instanceof Set) {
+    if (position === "list") return [...value].map(serializeTerm).join(", ") || EMPTY_LIST;
+    if (position === "data") return [...value].map(serializeTerm).join(" ");
+    throw new TypeError(
+      "a list is only allowed as the whole content of IN (...), in VALUES { ... }, or in sparql.join",
+    );
+  }
+  // A literal has no meaning in this position, so a string that is an absolute IRI can only be meant as one.
+  const isIri =
+    position === "iri" &&
+    typeof value === "string" &&
+    /^[a-z][a-z\d+.-]*:/i.test(value) &&
+    !INVALID_IRI_CHARACTER.test(value);
+  return serializeTerm(isIri ? new Iri(value) : value);
+}

@@ -1,0 +1,135 @@
+// When the application gets to see the notifications of a connection.
+//
+// The broker sends a "step" message when all subscriptions of a socket are at the same point of the update sequence.
+// Notifications are published only then, so that two lists never disagree. An older broker sends no steps, and each of
+// its notifications is published at once.
+//
+// After a lost socket, the subscriptions resume one by one. Publishing is held back until all have their reply, but not
+// for long, so that a slow query delays no other.
+//
+// To wait for its own update, the client sends a numbered "sync". The broker repeats the number in the first step that
+// includes the update.
+
+import { ConnectionLost } from "./errors.js";
+import { changeTogether } from "./subscription.js";
+
+const MAX_HOLD_MS = 2000;
+const SYNC_TIMEOUT_MS = 5000;
+
+export class Steps {
+  /** Whether the broker has sent a step on this socket, and therefore also understands "sync" and "cancel". */
+  isSupported = false;
+  #socket;
+  #getSubscriptions;
+  #unpublished = new Set(); // the subscriptions whose results or status the next step changes
+  #isWithinStep = false;
+  #behindSpuids = new Set();
+  #resuming = new Set(); // the subscriptions for whose reply publishing is held back
+  #holdTimer;
+  #lastSync = { id: 0 };
+  #syncedId = 0;
+  #overdueId = 0; // the last sync that has timed out
+  #waitersById = new Map();
+
+  /** `getSubscriptions()` returns all subscriptions that have not failed. */
+  constructor(socket, getSubscriptions) {
+    this.#socket = socket;
+    this.#getSubscriptions = getSubscriptions;
+  }
+
+  get #isOverdue() {
+    return this.#syncedId < this.#overdueId;
+  }
+
+  /** Forget the state of a socket that was closed. */
+  reset() {
+    this.isSupported = this.#isWithinStep = false;
+    this.#behindSpuids.clear();
+    this.#unpublished.clear();
+    this.#endHold();
+    const subscriptions = this.#getSubscriptions();
+    for (const subscription of subscriptions) this.holdFor(subscription);
+    if (subscriptions.length === 0) for (const finish of this.#waitersById.values()) finish();
+  }
+
+  /** Hold back publishing until a subscription that shows rows has resumed. */
+  holdFor(subscription) {
+    if (subscription.hasResults) this.#resuming.add(subscription);
+  }
+
+  /** Stop waiting for a subscription that was refused or ended. */
+  release(subscription) {
+    if (this.#resuming.delete(subscription)) queueMicrotask(() => this.#publish());
+  }
+
+  handleNotification(subscription) {
+    this.#unpublished.add(subscription);
+    this.#resuming.delete(subscription);
+    this.#isWithinStep = this.isSupported;
+    if (!this.isSupported) this.#syncedId = this.#lastSync.id;
+    this.#publish();
+  }
+
+  handleStep({ synced = 0, behind }) {
+    if (!this.isSupported && this.#syncedId < this.#lastSync.id) this.#socket.send({ sync: this.#lastSync });
+    if (behind || this.#isOverdue) this.#unpublished = new Set(this.#getSubscriptions());
+    if (behind) this.#behindSpuids = new Set(behind);
+    this.isSupported = true;
+    this.#isWithinStep = false;
+    this.#syncedId = Math.max(this.#syncedId, synced);
+    this.#publish();
+  }
+
+  /** Resolve when each subscription includes the update at `position`, or has another status than "live". */
+  waitForUpdate(position) {
+    const id = this.#lastSync.id + 1;
+    this.#lastSync = { id, after: position ?? undefined };
+    if (this.isSupported) this.#socket.send({ sync: this.#lastSync });
+    // While there is no socket, a series of updates waits for one only once.
+    if (this.#getSubscriptions().length === 0 || (this.#isOverdue && !this.isSupported)) return Promise.resolve();
+    return new Promise(resolve => {
+      const finish = () => {
+        clearTimeout(timer);
+        this.#waitersById.delete(id);
+        resolve();
+      };
+      const timer = setTimeout(() => {
+        this.#overdueId = id;
+        this.#unpublished = new Set(this.#getSubscriptions());
+        changeTogether(this.#unpublished, subscription => subscription.markBehind());
+        finish();
+      }, SYNC_TIMEOUT_MS);
+      this.#waitersById.set(id, finish);
+    });
+  }
+
+  #publish() {
+    if (this.#isWithinStep) return;
+    if (this.#resuming.size > 0) {
+      const hasReply = [...this.#unpublished].some(({ phase }) => phase === "active");
+      if (hasReply) this.#holdTimer ??= setTimeout(() => this.#expireHold(), MAX_HOLD_MS);
+      return;
+    }
+    this.#endHold();
+    const subscriptions = this.#unpublished;
+    this.#unpublished = new Set();
+    changeTogether(subscriptions, subscription =>
+      subscription.commit(this.#isOverdue || this.#behindSpuids.has(subscription.position.spuid)),
+    );
+    for (const [id, finish] of this.#waitersById) if (id <= this.#syncedId) finish();
+  }
+
+  #expireHold() {
+    const stragglers = [...this.#resuming];
+    this.#endHold();
+    const error = new ConnectionLost("the broker has not resumed the subscription yet");
+    changeTogether(stragglers, subscription => subscription.interrupt(error));
+    this.#publish();
+  }
+
+  #endHold() {
+    this.#resuming.clear();
+    clearTimeout(this.#holdTimer);
+    this.#holdTimer = undefined;
+  }
+}
