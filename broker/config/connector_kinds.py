@@ -1,9 +1,7 @@
-"""The table of the kinds of connectors. A further kind needs a row here, and a module in `gates/connectors`.
+"""The table of the kinds of connectors. A further kind needs a row here, and a module in `gates/connectors/transports`.
 
 That module has the function `create_source` if the kind has inputs, and `create_sink` if it has outputs. It is imported
-only if the settings use the kind (`gates/connectors/kinds.py`). A webhook's sink is built directly, because it
-also needs the variables of the query. If the kind's inputs need a subclass of `InputConnector`, the module names it as
-`INPUT_CLASS`.
+only if the settings use the kind. A webhook's sink is built directly, because it also needs the variables of the query.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ class ConnectorKind:
 
     Attributes:
         name: The kind's name in error messages.
-        module: The module in `gates/connectors` that implements the kind.
+        module: The module in `gates/connectors/transports` that implements the kind. Posts need none.
         schemes: The schemes of the URLs that select the kind.
         extra: The extra of the package that installs the kind's library, if it needs one.
         has_topics: Whether the URL is a `TopicAddress`, and the server keeps messages under the input's client ID.
@@ -26,20 +24,18 @@ class ConnectorKind:
     """
 
     name: str
-    module: str
+    module: str = ""
     schemes: tuple[str, ...] = ()
     extra: str = ""
     has_topics: bool = False
     has_keys: bool = False
 
 
-MQTT = ConnectorKind("MQTT", "transports.mqtt", ("mqtt", "mqtts"), extra="mqtt", has_topics=True)
-KAFKA = ConnectorKind(
-    "Kafka", "transports.kafka", ("kafka", "kafka+ssl"), extra="kafka", has_topics=True, has_keys=True
-)
-WEBHOOK = ConnectorKind("webhook", "transports.webhook", ("http", "https"))
-FEED = ConnectorKind("polled", "inputs.feed", ("http", "https"))
-POST = ConnectorKind("posted", "inputs.post_input")  # selected by the setting `receive`
+MQTT = ConnectorKind("MQTT", "mqtt", ("mqtt", "mqtts"), extra="mqtt", has_topics=True)
+KAFKA = ConnectorKind("Kafka", "kafka", ("kafka", "kafka+ssl"), extra="kafka", has_topics=True, has_keys=True)
+WEBHOOK = ConnectorKind("webhook", "webhook", ("http", "https"))
+FEED = ConnectorKind("polled", "feed", ("http", "https"))
+POST = ConnectorKind("posted")  # selected by the setting `receive`
 
 INPUT_KINDS = (MQTT, KAFKA, FEED, POST)
 OUTPUT_KINDS = (WEBHOOK, MQTT, KAFKA)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
 from triplewire.gates.connectors.connectors import Connectors
-from triplewire.gates.connectors.inputs.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
+from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.post_gate import send_outcome
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse

@@ -83,7 +83,7 @@ class BrokerStatus:
         counters = self._merge_reports(
             self._report_engine,
             self._broker.store.health,
-            self._broker.connectors.health,
+            lambda: self._broker.connectors.status().report,
             self.credentials.health,
             self._report_reload,
             self._report_deletions,
@@ -181,7 +181,7 @@ class BrokerStatus:
             self._find_store_problems,
             self._find_core_problems,
             self._find_replication_problems,
-            broker.connectors.describe_failing_connectors,
+            lambda: broker.connectors.status().problems,
             self.credentials.health_problems,
         ]
         if broker.automation is not None:

@@ -214,7 +214,6 @@ class Broker:
             self.write_executor,
             shared_state,
             leader,
-            message_converters=self.settings.message_converters,
         )
 
     def get_or_create_histories(self) -> BrokerHistories:
@@ -488,11 +487,13 @@ class Broker:
         finally:
             automation.end_term()
 
-    def run_connectors(self) -> contextlib.AbstractAsyncContextManager[None]:
+    @contextlib.asynccontextmanager
+    async def run_connectors(self) -> AsyncIterator[None]:
         """Run the inputs and outputs while the block runs. Of the brokers on Kafka, only the writer runs them."""
-        if self.cluster is None:
-            return self.connectors.running()
-        return self.writer_role.run_while_writer(self.connectors.running)
+        async with self.connectors.plan(self.config, self.settings.message_converters, ()).prepared():
+            running = self.connectors.running
+        async with running() if self.cluster is None else self.writer_role.run_while_writer(running):
+            yield
 
     @contextlib.asynccontextmanager
     async def run_dataset(self) -> AsyncIterator[None]:

@@ -1,8 +1,8 @@
-"""Supervision of the outputs and inputs that a broker's settings configure.
+"""Decides which of the configured outputs and inputs run, and takes them through a change of the settings.
 
 A configured connector does not run while that could lose or repeat messages: if it may be the new name of orphaned
 state (`stored_states.py`), if this broker is a follower and its leader has the same one (`leader_connectors.py`), or if
-this broker runs on a copy of another one's directory (`copies.py`).
+this broker runs on a copy of another one's directory (`state/copies.py`).
 """
 
 from __future__ import annotations
@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Iterator, Mapping
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,49 +27,49 @@ from triplewire.broker.errors import (
     NotTheJournalWriter,
     Overloaded,
 )
+from triplewire.broker.lifecycle import Change, Status
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.broker.shared_state import SharedState, StateSession
-from triplewire.gates.connectors.inputs.changes import describe_connection
+from triplewire.broker.shared_state import SharedState
 from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
-from triplewire.gates.connectors.inputs.post import Post, PostOutcome, read_secret_hashes
-from triplewire.gates.connectors.outputs.output import OutputConnector
+from triplewire.gates.connectors.inputs.settings import InputClosed, InputSettings
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .factory import ConnectorFactory
 from .names import SECTIONS, ConnectorName, list_configured_connectors
+from .open_connectors import OpenConnectors
+from .post import Post, PostOutcome, read_secret_hashes
 from .stored_states import OrphanedState, StoredStates
 
 if TYPE_CHECKING:
     from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
-    from triplewire.gates.connectors.inputs.input import InputConnector
+    from triplewire.gates.connectors.inputs.post_intake import PostIntake
     from triplewire.gates.connectors.inputs.retry import SetAsideRetrier
 
     from .leader_connectors import LeaderConnectors
 
 log = logging.getLogger("triplewire.gates.connectors")
 
-_RESTART_DELAY_S = 1.0
 _LEADER_POLL_INTERVAL_S = 2.0
 _MAX_WRITE_HOLD_S = 2.0  # after this time, a replaced output may get several changes as one
-_INPUT_COUNTERS = ("taken", "refused", "unchanged", "skipped", "lost", "waiting", "set_aside")
 
 
-@dataclass(slots=True)
-class _Supervision:
-    """What an open connector needs in order to be stopped."""
+class _ConnectorsChange(Change):
+    """A change that happens entirely around the commit. `switching` gets the list of warnings."""
 
-    session: StateSession | None
-    is_persistent: bool
-    connection: object  # of an input, from `describe_connection`
-    task: asyncio.Task[None] | None = None
+    def __init__(self, switching: Callable[[list[str]], contextlib.AbstractAsyncContextManager[None]]) -> None:
+        super().__init__()
+        self._switching = switching
+
+    def prepared(self) -> contextlib.AbstractAsyncContextManager[None]:
+        return self._switching(self.warnings)
 
 
 class Connectors:
-    """All inputs and outputs of a broker.
+    """All inputs and outputs of a broker. There are none until the first change from `plan` has been made.
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
     `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
-    `message_converters` has those of the inputs that were built already, by name.
     """
 
     def __init__(
@@ -79,26 +80,28 @@ class Connectors:
         shared_state: SharedState | None = None,
         leader: LeaderConnectors | None = None,
         *,
-        message_converters: Mapping[str, MessageToUpdateConverter] | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
-        self._config = config
-        self.configured = list_configured_connectors(config)
-        self.post_secret_hashes = read_secret_hashes(config)
+        self.configured: Mapping[ConnectorName, OutputConfig | InputConfig] = {}
+        self.post_secret_hashes: dict[str, bytes] = {}
+        self._config = replace(config, inputs={}, outputs={})
+        self._input_settings: Mapping[str, InputSettings] = {}
+        self._has_settings = False
+        self._supervisor = supervisor or Supervisor()
         self._scheduler = scheduler
         # On Kafka, an input's update is never forwarded, since the next writer runs the inputs itself.
         input_executor = writes if shared_state is None else JournaledKeyExecutor(scheduler)
         self._factory = ConnectorFactory(config, scheduler, input_executor)
-        self._factory.message_converters = dict(message_converters or {})
-        self._states = StoredStates(config, shared_state)
+        self._open = OpenConnectors(self._factory, self._supervisor)
+        self._states = StoredStates(self._config, shared_state)
         self._leader = leader
         self._is_running = False
         self._running_original: Path | None = None
         self._lock = asyncio.Lock()  # held while connectors start or stop
+        self._is_settled = asyncio.Event()  # clear during a change of the settings
+        self._is_settled.set()
         self._orphans: list[OrphanedState] = []
         self._start_errors: dict[ConnectorName, str] = {}
-        self._supervisions: dict[ConnectorName, _Supervision] = {}
-        self._output_connectors: dict[str, OutputConnector] = {}
-        self._input_connectors: dict[str, InputConnector] = {}
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -121,49 +124,36 @@ class Connectors:
             async with self._lock:
                 if self._leader is not None and self.configured:
                     await self._leader.compare()
-                self._find_orphans()
                 self._is_running = True
+                self._find_orphans()
                 await self._start(self._list_startable())
             if self._leader is not None:
-                task = asyncio.create_task(self._watch_leader())
-                stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
-                stack.callback(task.cancel)
+                name = "the comparison with the leader's connectors"
+                await stack.enter_async_context(
+                    self._supervisor.repeating(name, _LEADER_POLL_INTERVAL_S, self._compare_with_leader)
+                )
             yield
 
-    def health(self) -> dict[str, Any]:
-        """Return the counters and current error of each connector by name, with totals for outputs and inputs."""
-        outputs = {name: connector.health() for name, connector in self._output_connectors.items()}
-        inputs = {name: connector.health() for name, connector in self._input_connectors.items()}
-        health = {
-            "outputs": _add_counter_totals_to_health(outputs, "sent", "waiting", "waiting_bytes", "set_aside"),
-            "inputs": {
-                **{age: max((state[age] for state in inputs.values()), default=0) for age in ("lag_s", "silence_s")},
-                **_add_counter_totals_to_health(inputs, *_INPUT_COUNTERS),
-            },
-        }
+    def status(self) -> Status:
+        """Return the report and the problem of the `outputs` and of the `inputs`.
+
+        A problem names the first connector that fails, those that cannot start, and the orphaned state.
+        """
+        report = self._open.report()
         if self._leader is not None:
             for section in SECTIONS:
-                health[section]["at_leader"] = sorted(name for kind, name in self._leader.repeated if kind == section)
-        return health
-
-    def describe_failing_connectors(self) -> dict[str, str]:
-        """Return the problems of the "outputs" and of the "inputs", or "" if there are none.
-
-        Each text has the first connector that fails, those that cannot start, and the orphaned state.
-        """
-        return {
-            section: ". ".join(self._list_problems(section, section_health["of"]))
-            for section, section_health in self.health().items()
-        }
+                report[section]["at_leader"] = sorted(name for kind, name in self._leader.repeated if kind == section)
+        problems = {section: ". ".join(self._list_problems(section, entry["of"])) for section, entry in report.items()}
+        return Status(report, problems)
 
     def get_retrier(self, input_name: str) -> SetAsideRetrier:
         """Return the access to an input's set-aside messages. Raise `BrokerError` if the input does not run here."""
         self._check_is_running()
-        if input_name in self._input_connectors:
-            return self._input_connectors[input_name].retrier
+        if input_name in self._open.inputs:
+            return self._open.inputs[input_name].retrier
         if ConnectorName("inputs", input_name) in self.configured:
             raise Conflict(f"the input {input_name} does not run on this broker; /health has the reason")
-        hint = _suggest_names(input_name, self._input_connectors)
+        hint = _suggest_names(input_name, self._open.inputs)
         raise NotFound(f"there is no input {input_name!r:.120}{hint}")
 
     def get_post_settings(self, input_name: str) -> InputConfig:
@@ -179,16 +169,24 @@ class Connectors:
 
     async def apply_post(self, post: Post) -> PostOutcome:
         """Apply a posted message on this broker. Raise `BrokerError` if it is refused, or its input does not run."""
-        from triplewire.gates.connectors.inputs.post_input import PostInput
-
-        self.get_post_settings(post.input_name)
-        connector = self._input_connectors.get(post.input_name)
-        if isinstance(connector, PostInput):
-            return await connector.apply(post)
+        with contextlib.suppress(InputClosed):
+            return await self._get_post_intake(post.input_name).apply(post)
+        await self._is_settled.wait()  # a reload may be about to start the input, or its successor
+        with contextlib.suppress(InputClosed):
+            return await self._get_post_intake(post.input_name).apply(post)
         # After status 503, a sender repeats its message. On Kafka, so does the broker that has received it.
         is_between_terms = bool(self._config.journal.kafka) and not self._is_running
         error_class = NotTheJournalWriter if is_between_terms and self._config.connectors.enabled else Overloaded
         raise error_class(f"the input {post.input_name} does not run at the moment; /health has the reason")
+
+    def _get_post_intake(self, input_name: str) -> PostIntake:
+        from triplewire.gates.connectors.inputs.post_intake import PostIntake
+
+        self.get_post_settings(input_name)
+        connector = self._open.inputs.get(input_name)
+        if connector is None or not isinstance(connector.intake, PostIntake):
+            raise InputClosed(f"the input {input_name} is not open")
+        return connector.intake
 
     async def forget_orphan(self, name: ConnectorName) -> None:
         """Delete orphaned state, and start the connectors that have waited because of it.
@@ -208,27 +206,51 @@ class Connectors:
                 log.warning("deleted the orphaned state %s", orphan.location)
             await self._start_late()
 
-    # --- reloads ------------------------------------------------------------------------------------------------
+    # --- new settings -------------------------------------------------------------------------------------------
 
-    def list_stopped_outputs(self) -> list[str]:
-        """Return the sections of the outputs whose receivers are gone for good. `reconfigure` starts them again."""
-        return [
-            f"outputs.{name}" for name, each in self._output_connectors.items() if each.is_receiver_permanently_gone
-        ]
+    def plan(
+        self,
+        config: Config,
+        message_converters: Mapping[str, MessageToUpdateConverter],
+        unchanged_sections: Container[str],
+    ) -> Change:
+        """Return the change to new settings, whose inputs have `message_converters`.
 
-    def describe_deletions(self, config: Config, unchanged_sections: Container[str]) -> list[str]:
-        """Describe the messages that `reconfigure` would lose, now or with the next refusal of an input."""
+        Changed inputs pause during the commit, so each of their updates meets either the old settings or the new. An
+        input that keeps its connection is changed in place. Writes wait from the end of a changed output's subscription
+        until its successor has one, so that the output misses no change.
+
+        Preparing the change raises `StoreError` if the state of a connector cannot be used. Its warnings are the
+        reasons for which connectors do not run or state is orphaned.
+        """
+        input_settings = {name: InputSettings(config.inputs[name], each) for name, each in message_converters.items()}
+        change = _ConnectorsChange(partial(self._switching, config, input_settings, unchanged_sections))
+        change.confirmations = self._describe_deletions(config, unchanged_sections)
+        change.resumed = [str(name) for name in self._list_stopped_outputs() if str(name) in unchanged_sections]
+        return change
+
+    def _list_stopped_outputs(self) -> list[ConnectorName]:
+        """Return the outputs whose receivers are gone for good. Any change starts them again."""
+        outputs = self._open.outputs.items()
+        return [ConnectorName("outputs", name) for name, output in outputs if output.is_receiver_permanently_gone]
+
+    def _describe_deletions(self, config: Config, unchanged_sections: Container[str]) -> list[str]:
+        """Describe the messages that new settings would lose, now or with the next refusal of an input."""
         deletions = []
-        configured, health = list_configured_connectors(config), self.health()
-        for name, supervision in self._supervisions.items():
+        configured = list_configured_connectors(config)
+        report = self._open.report()
+        for name in self._open.names:
             if str(name) in unchanged_sections:
                 continue
-            new, state = configured.get(name), health[name.section]["of"][name.name]
+            new = configured.get(name)
+            state = report[name.section]["of"][name.name]
             if name.section == "outputs":
-                count, keeps_memory = state["waiting"], new is not None and not new.directory
+                count = state["waiting"]
+                keeps_memory = new is not None and not new.directory
             else:
-                count, keeps_memory = state["set_aside"], self._keeps_connection(name, new)
-            if count and not (supervision.is_persistent or keeps_memory):
+                count = state["set_aside"]
+                keeps_memory = self._open.keeps_connection(name, new)
+            if count and not (self._open.is_persistent(name) or keeps_memory):
                 deletions.append(f"{name} loses the {count} messages that it has only in memory")
             elif isinstance(new, InputConfig) and new.set_aside_bytes < state["set_aside_bytes"]:
                 deletions.append(f"{name}.set_aside_bytes has no room for the {count} messages that are set aside")
@@ -236,64 +258,78 @@ class Connectors:
                 deletions.append(f"{name} is behind, and may drop the messages that wait for its earlier url")
         return deletions
 
-    async def reconfigure(
+    @contextlib.asynccontextmanager
+    async def _switching(
         self,
         config: Config,
-        message_converters: Mapping[str, MessageToUpdateConverter],
+        input_settings: Mapping[str, InputSettings],
         unchanged_sections: Container[str],
-        commit: Callable[[], Awaitable[None]],
-    ) -> list[str]:
-        """Continue with new settings, and return the reasons for which connectors do not run or state is orphaned.
-
-        `commit` applies the rest of the settings. If it raises, the connectors continue with their earlier settings.
-        Writes wait from the end of a changed output's subscription until its successor has one, so that it misses no
-        change. An input that keeps its connection is changed in place.
-
-        Raises:
-            StoreError: The state of a connector cannot be used. Nothing has changed.
-        """
+        warnings: list[str],
+    ) -> AsyncIterator[None]:
+        """Pause the changed connectors during the block, and continue with the new settings unless it raises."""
+        configured = list_configured_connectors(config)
         states = self._states.copy_for(config)
         post_secret_hashes = read_secret_hashes(config)
-        changed = [name for name in list_configured_connectors(config) if str(name) not in unchanged_sections]
         async with self._lock, contextlib.AsyncExitStack() as stack:
-            leader = self._leader
-            if config.connectors.enabled and self._running_original is None:
-                for name in changed:
-                    states.check_usable(name)
-            if leader is not None:
-                stack.push_async_callback(leader.close)  # both connect again if they are asked again
-                leader = leader.copy_for(config)
-                stack.push_async_callback(leader.close)
-                if self._is_running and list_configured_connectors(config):
-                    await leader.compare()
-            outputs = [
-                name
-                for name, output in self._output_connectors.items()
-                if f"outputs.{name}" not in unchanged_sections or output.is_receiver_permanently_gone
-            ]
-            async with self._replace_outputs(outputs):
-                await commit()
-                self._config, self._states, self._leader = config, states, leader
-                self.configured = list_configured_connectors(config)
+            # At a start, `running` opens the states, and tolerates a copy.
+            if self._has_settings and config.connectors.enabled and self._running_original is None:
+                for name in configured:
+                    if str(name) not in unchanged_sections:
+                        states.check_usable(name)
+            leader = await self._ask_leader_about(config, stack)
+            self._is_settled.clear()
+            stack.callback(self._is_settled.set)
+            changed = [name for name in self._open.names if str(name) not in unchanged_sections]
+            inputs = [name for name in changed if name.section == "inputs"]
+            outputs = {*changed, *self._list_stopped_outputs()}.difference(inputs)
+            # Inputs come first, because their last updates would wait for the replacement of the outputs.
+            await self._pause_inputs(inputs, stack)
+            async with self._replacing_outputs(outputs):
+                yield
+                self.configured = configured
                 self.post_secret_hashes = post_secret_hashes
-                self._factory.message_converters = dict(message_converters)
-                inputs = self._change_inputs_in_place(unchanged_sections)
-                if self._is_running:
+                self._config = config
+                self._input_settings = input_settings
+                self._has_settings = True
+                self._states = states
+                self._leader = leader
+                outdated_inputs = self._change_inputs_in_place(inputs)
+                with _reporting_errors(warnings):
                     self._find_orphans()
-            await self._stop(inputs)
-            if self._is_running and inputs:
-                self._find_orphans()
+            if outdated_inputs:
+                with _reporting_errors(warnings):
+                    await self._open.close(outdated_inputs)
+                    self._find_orphans()
             await self._start_late()
-            errors = [f"{name} {error}" for name, error in self._start_errors.items()]
-            return errors + [orphan.describe() for orphan in self._orphans]
+            warnings += [f"{name} {error}" for name, error in self._start_errors.items()]
+            warnings += [orphan.describe() for orphan in self._orphans]
+
+    async def _ask_leader_about(self, config: Config, stack: contextlib.AsyncExitStack) -> LeaderConnectors | None:
+        """Compare new settings with those of the leader, if there is one. `stack` closes the connections."""
+        if self._leader is None:
+            return None
+        leader = self._leader.copy_for(config)
+        stack.push_async_callback(self._leader.close)  # both connect again if they are asked again
+        stack.push_async_callback(leader.close)
+        if self._is_running and list_configured_connectors(config):
+            await leader.compare()
+        return leader
+
+    async def _pause_inputs(self, names: Iterable[ConnectorName], stack: contextlib.AsyncExitStack) -> None:
+        """Wait for the updates that some inputs have submitted, and let them submit no more until `stack` closes."""
+        switches = [self._open.inputs[name.name].settings for name in names]
+        for switch in switches:
+            stack.enter_context(switch.paused())
+        for switch in switches:
+            await switch.wait_until_released()
 
     @contextlib.asynccontextmanager
-    async def _replace_outputs(self, names: list[str]) -> AsyncIterator[None]:
+    async def _replacing_outputs(self, names: Collection[ConnectorName]) -> AsyncIterator[None]:
         """Stop some outputs, and after the block start those that are configured then. Writes wait meanwhile."""
         if not names:
             yield
             return
-        outputs = {name: self._output_connectors[name] for name in names}
+        outputs = {name: self._open.outputs[name.name] for name in names}
         await asyncio.gather(*(output.stop_delivery() for output in outputs.values()))
         with self._scheduler.hold_writes(_MAX_WRITE_HOLD_S):
             try:
@@ -302,33 +338,27 @@ class Connectors:
                         await self._scheduler.call_on_core()
                         await asyncio.gather(*(output.finish_current_subscription() for output in outputs.values()))
                 for name, output in outputs.items():
-                    if not self._supervisions[ConnectorName("outputs", name)].is_persistent:
-                        self._factory.keep_queue(name, output)
-                await self._stop([ConnectorName("outputs", name) for name in names])
+                    if not self._open.is_persistent(name):
+                        self._factory.keep_queue(name.name, output)
+                await self._open.close(names)
                 yield
             finally:
                 await self._start_late(["outputs"])
                 self._factory.close_kept_queues()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(_MAX_WRITE_HOLD_S):
-                        for output in self._output_connectors.values():
+                        for output in self._open.outputs.values():
                             await output.wait_until_requested()
 
-    def _change_inputs_in_place(self, unchanged_sections: Container[str]) -> list[ConnectorName]:
-        """Give the changed inputs their new settings. Return those that must stop instead."""
+    def _change_inputs_in_place(self, names: Iterable[ConnectorName]) -> list[ConnectorName]:
+        """Give paused inputs their new settings. Return those that must be closed instead."""
         outdated = []
-        for name in (ConnectorName("inputs", each) for each in self._input_connectors):
-            config = self.configured.get(name)
-            if str(name) in unchanged_sections:
-                continue
-            if isinstance(config, InputConfig) and self._keeps_connection(name, config):
-                self._input_connectors[name.name].reconfigure(config, self._factory.message_converters[name.name])
+        for name in names:
+            if self._open.keeps_connection(name, self.configured.get(name)):
+                self._open.inputs[name.name].settings.replace(self._input_settings[name.name])
             else:
                 outdated.append(name)
         return outdated
-
-    def _keeps_connection(self, name: ConnectorName, config: OutputConfig | InputConfig | None) -> bool:
-        return isinstance(config, InputConfig) and describe_connection(config) == self._supervisions[name].connection
 
     # --- supervision --------------------------------------------------------------------------------------------
 
@@ -362,24 +392,23 @@ class Connectors:
 
     def _list_startable(self) -> list[ConnectorName]:
         """Return the configured connectors that do not run, but may."""
-        excluded = {*self._supervisions, *(name for orphan in self._orphans for name in orphan.waiting_connectors)}
+        excluded = {*self._open.names, *(name for orphan in self._orphans for name in orphan.waiting_connectors)}
         if self._leader is not None:
             excluded |= self.configured.keys() if self._leader.problem else self._leader.repeated
         return [name for name in self.configured if name not in excluded]
 
-    async def _watch_leader(self) -> None:
-        """Stop each connector that the leader gets too, as when the two get new settings in turn."""
-        while True:
-            await asyncio.sleep(_LEADER_POLL_INTERVAL_S)
-            async with self._lock:
-                leader = self._leader
-                if leader is not None and (self._supervisions or self.configured.keys() - leader.repeated):
-                    await leader.compare()
-                    repeated = [name for name in self._supervisions if name in leader.repeated]
-                    await finish_before_cancel(self._stop(repeated))
-                    await self._start_late()
+    async def _compare_with_leader(self) -> None:
+        """Stop each connector that the leader has got too, as when the two get new settings in turn."""
+        async with self._lock:
+            leader = self._leader
+            if leader is not None and (self._open.names or self.configured.keys() - leader.repeated):
+                await leader.compare()
+                await finish_before_cancel(self._open.close(leader.repeated))
+                await self._start_late()
 
     def _find_orphans(self) -> None:
+        if not self._is_running:
+            return
         earlier = self._orphans
         self._orphans = self._states.find_orphans()
         for orphan in self._orphans:
@@ -396,76 +425,32 @@ class Connectors:
                 await self._start([name])
             except (ConfigError, BrokerError, OSError) as error:
                 self._start_errors[name] = f"cannot start: {error}"
-                await self._stop([name] if name in self._supervisions else [])
+                await self._open.close([name])
 
     async def _start(self, names: list[ConnectorName]) -> None:
-        connectors = {name: self._open(name, *self._states.locate(name)) for name in names}
-        # The names under which the connectors log in must survive a takeover.
-        await _flush_sessions([self._supervisions[name] for name in names])
-        for name, connector in connectors.items():
-            self._supervisions[name].task = asyncio.create_task(_run_with_restarts(connector))
+        for name in names:
+            config = self.configured[name]
+            settings = config if isinstance(config, OutputConfig) else self._input_settings[name.name]
+            self._open.open(name, settings, self._states)
+        await self._open.run(names)
 
     async def _stop_all(self) -> None:
         self._is_running = False
         async with self._lock:
             self._orphans = []
             self._start_errors = {}
-            await self._stop(list(self._supervisions))
+            await self._open.close(self._open.names)
             if self._leader is not None:
                 await self._leader.close()
 
-    async def _stop(self, names: list[ConnectorName]) -> None:
-        supervisions = [self._supervisions.pop(name) for name in names]
-        tasks = [supervision.task for supervision in supervisions if supervision.task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        connectors: list[OutputConnector | InputConnector] = [
-            self._input_connectors.pop(name) if section == "inputs" else self._output_connectors.pop(name)
-            for section, name in names
-        ]
-        for name in names:
-            self._states.mark_closed(name)
-        await asyncio.gather(*(connector.close() for connector in connectors))
-        with contextlib.suppress(Overloaded):  # the next writer then repeats the last events
-            await _flush_sessions(supervisions)
 
-    def _open(
-        self, name: ConnectorName, state_path: Path | None, session: StateSession | None
-    ) -> OutputConnector | InputConnector:
-        """Create a connector without running it."""
-        config = self.configured[name]
-        connection = describe_connection(config) if isinstance(config, InputConfig) else None
-        connector: OutputConnector | InputConnector
-        if isinstance(config, OutputConfig):
-            connector = self._factory.create_output(name.name, config, state_path, session)
-            self._output_connectors[name.name] = connector
-        else:
-            connector = self._factory.create_input(name.name, config, state_path, session)
-            self._input_connectors[name.name] = connector
-        self._supervisions[name] = _Supervision(session, state_path is not None or session is not None, connection)
-        self._states.mark_open(name)
-        return connector
-
-
-async def _flush_sessions(supervisions: list[_Supervision]) -> None:
-    sessions = [supervision.session for supervision in supervisions if supervision.session is not None]
-    await asyncio.gather(*(session.flush() for session in sessions))
-
-
-def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
-    totals = {counter: sum(state[counter] for state in connectors.values()) for counter in counters}
-    return {**totals, "of": connectors}
-
-
-async def _run_with_restarts(connector: OutputConnector | InputConnector) -> None:
-    """Run a connector until cancelled, restarting it after a delay whenever it fails or returns."""
-    while True:
-        try:
-            await connector.run()
-        except Exception:
-            log.exception("%s failed; restarting it", connector.name)
-        await asyncio.sleep(_RESTART_DELAY_S)
+@contextlib.contextmanager
+def _reporting_errors(warnings: list[str]) -> Iterator[None]:
+    """Turn an error after the commit into a warning. The cause is a file that has broken since its check."""
+    try:
+        yield
+    except (BrokerError, ConfigError, OSError) as error:
+        warnings.append(str(error))
 
 
 def _suggest_names(name: str, candidates: Iterable[str]) -> str:

@@ -8,34 +8,29 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import WEBHOOK
-from triplewire.broker.config.connectors import InputConfig, OutputConfig
+from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.shared_state import StateSession
+from triplewire.gates.connectors.inputs.settings import InputSettings
 from triplewire.gates.connectors.outputs.output import OutputConnector
 from triplewire.gates.connectors.outputs.sink import OutputSink
 from triplewire.gates.connectors.state.copies import write_origin_note
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.transports.loading import create_sink
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .kinds import create_sink, create_source, find_input_class
-
 if TYPE_CHECKING:
-    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
     from triplewire.gates.connectors.inputs.input import InputConnector
     from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 
 
 class ConnectorFactory:
-    """The creator of a broker's connectors. Outputs subscribe through `scheduler`, and inputs submit to `writes`.
-
-    Attributes:
-        message_converters: A cache of the inputs' converters, by name. `create_input` adds a missing one.
-    """
+    """The creator of a broker's connectors. Outputs subscribe through `scheduler`, and inputs submit to `writes`."""
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
-        self.message_converters: dict[str, MessageToUpdateConverter] = {}
-        self._config = config
+        self._limits = config.limits
+        self._recognizes_keys = not config.store.query_endpoint
         self._scheduler = scheduler
         self._update_executor = writes
         self._kept_queues: dict[str, UndeliveredEventQueue] = {}
@@ -73,7 +68,7 @@ class ConnectorFactory:
         else:
             queue = self._open_queue(name, config, None, state_path, session)
             sink = create_sink(path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}")
-        return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
+        return OutputConnector(name, query, (queue, sink), self._scheduler, self._limits)
 
     def _open_queue(
         self,
@@ -91,22 +86,13 @@ class ConnectorFactory:
         return UndeliveredEventQueue(state_path, config, template_variables, session)
 
     def create_input(
-        self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
+        self, name: str, settings: InputSettings, state_path: Path | None, session: StateSession | None
     ) -> InputConnector:
         """Create an input without running it. Raise `ConfigError` or `StoreError` if a file cannot be used."""
-        from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+        from triplewire.gates.connectors.inputs.assembly import assemble_input
 
-        path = f"inputs.{name}"
-        if name not in self.message_converters:  # only once, because it logs warnings about the settings
-            self.message_converters[name] = MessageToUpdateConverter(path, config, self._config)
+        config = settings.config
         state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
         if state_path is not None and session is None:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
-        return find_input_class(path, config)(
-            name,
-            (create_source(path, config, state), state),
-            self.message_converters[name],
-            self._update_executor,
-            config,
-            recognizes_keys=not self._config.store.query_endpoint,
-        )
+        return assemble_input(name, settings, state, self._update_executor, recognizes_keys=self._recognizes_keys)

@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.errors import MethodNotAllowed, Unauthorized
 from triplewire.broker.rights import Access, Scope, hash_token
-from triplewire.gates.connectors.inputs.post import Post, PostOutcome
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.sparql.idempotency import read_idempotency_key
 
 from .connectors import Connectors
+from .post import Post, PostOutcome
 
 METHODS = ("POST", "OPTIONS")
 _SENDER_PREFIX = "input\N{NO-BREAK SPACE}"  # no client can register a name with a no-break space

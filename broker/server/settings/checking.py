@@ -152,8 +152,8 @@ class _SettingsChecker:
         self._digests.add(f"history.{name}", definition.settings, sparql=[definition.settings.query])
 
     def _check_output(self, name: str, output: OutputConfig) -> None:
-        from triplewire.gates.connectors.kinds import check_sink
         from triplewire.gates.connectors.outputs.query_variables import QueryVariables
+        from triplewire.gates.connectors.transports.loading import check_sink
 
         path = f"outputs.{name}"
         query = load_configured_query(path, output)
@@ -168,7 +168,7 @@ class _SettingsChecker:
 
     def _load_input(self, name: str, input_: InputConfig) -> None:
         from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
-        from triplewire.gates.connectors.kinds import check_source
+        from triplewire.gates.connectors.transports.loading import check_source
 
         path = f"inputs.{name}"
         with self._problems.collect():

@@ -19,7 +19,6 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
@@ -129,10 +128,11 @@ class SettingsReloader:
         settings, contents = await asyncio.to_thread(self._load_settings, report)
         changes = SectionChanges.between(broker.settings, settings)
         report.added, report.changed, report.removed = changes.added, changes.changed, changes.removed
-        report.resumed = [name for name in broker.connectors.list_stopped_outputs() if name in changes.unchanged]
+        change = broker.connectors.plan(settings.config, settings.message_converters, changes.unchanged)
+        report.resumed = change.resumed
         report.deletions = [
             *describe_expiries(broker.settings, settings, broker.has_history_file),
-            *broker.connectors.describe_deletions(settings.config, changes.unchanged),
+            *change.confirmations,
         ]
         is_cut_off = looks_cut_off(contents, self._file_contents, has_changed_section=bool(changes.changed))
         if is_cut_off and (changes.changed or changes.removed):
@@ -142,17 +142,9 @@ class SettingsReloader:
         if report.deletions and not is_confirmed:
             raise ConfigError(f"{'; '.join(report.deletions)}; if that is intended, run `triplewire reload --yes`")
         self._check_is_running()
-        commit = partial(self._commit, settings, changes, contents)
-        try:
-            report.warnings = await broker.connectors.reconfigure(
-                settings.config, settings.message_converters, changes.unchanged, commit
-            )
-        except (BrokerError, ConfigError, OSError) as error:
-            if broker.settings is not settings:
-                raise
-            # A file has broken since its check. The settings are in force, but some connectors may lag behind.
-            report.warnings = [str(error)]
-            report.needs_restart += ["inputs", "outputs"]
+        async with change.prepared():
+            await self._commit(settings, changes, contents)
+        report.warnings = change.warnings
 
     async def _commit(self, settings: CheckedSettings, changes: SectionChanges, contents: bytes) -> None:
         with locate_invalid_setting(self._source.path, self._source.overrides):

@@ -12,7 +12,7 @@ from collections import deque
 from http import HTTPStatus
 from itertools import islice
 
-from triplewire.broker.errors import BrokerError, EndpointError, Overloaded, RequestError, StoreError
+from triplewire.broker.errors import BrokerError, EndpointError, Overloaded, RequestError, StoreError, UpdateTimedOut
 from triplewire.gates.connectors.state.set_aside import Refusal, SetAsideSummary
 
 log = logging.getLogger("triplewire.gates.connectors")
@@ -33,6 +33,8 @@ _LOG_INTERVAL_S = 60.0
 
 def is_broker_trouble(error: Exception) -> bool:
     """Return whether an update failed for a reason that has nothing to do with its message, and must be retried."""
+    if isinstance(error, UpdateTimedOut):
+        return False
     return isinstance(error, Overloaded | StoreError | EndpointError) or (
         isinstance(error, BrokerError)
         and (error.status in _STATUSES_OF_BROKER_TROUBLE or error.code == StoreError.code)
@@ -49,7 +51,7 @@ def is_message_fault(error: Exception) -> bool:
 
 def describe_refusal(error: Exception) -> str:
     """Return the reason for a refusal, as a short text that can be stored."""
-    reason = error.description if isinstance(error, RequestError) else repr(error)
+    reason = error.description if isinstance(error, RequestError | UpdateTimedOut) else repr(error)
     return reason[:300].encode(errors="backslashreplace").decode()  # JSON can contain lone surrogates
 
 
@@ -58,14 +60,18 @@ class RefusalMonitor:
 
     With `reports_last_refusal`, it is a problem whenever the last message was refused. That suits a feed, which sends
     no further message for as long as it has the same document.
+
+    Attributes:
+        is_timing_out: Whether an update was given up for its timeouts, and none has succeeded since. That is a problem
+            at once, because each further refusal takes `limits.update_s`.
     """
 
-    def __init__(self, input_name: str, max_set_aside_bytes: int, *, is_persistent: bool) -> None:
+    def __init__(self, input_name: str, *, is_persistent: bool, reports_last_refusal: bool) -> None:
         self.refused_count = 0
         self.last_refusal = ""
-        self.reports_last_refusal = False
+        self.is_timing_out = False
+        self._reports_last_refusal = reports_last_refusal
         self._input_name = input_name
-        self.max_set_aside_bytes = max_set_aside_bytes
         self._is_persistent = is_persistent
         self._recent_outcomes: deque[bool] = deque(maxlen=_RECENT_MESSAGE_COUNT)  # True for a refusal
         self._next_log_at = 0.0
@@ -85,6 +91,7 @@ class RefusalMonitor:
     def forget_outcomes(self) -> None:
         """Clear the recent outcomes, so that `is_refusing_most` ignores the refusals that have been dealt with."""
         self._recent_outcomes.clear()
+        self.is_timing_out = False
 
     def record_refusal(self, refusal: Refusal) -> None:
         """Count a refusal. Log the first few, and then one a minute, since a device keeps repeating its mistake."""
@@ -100,19 +107,21 @@ class RefusalMonitor:
                 self.refused_count,
             )
 
-    def describe_problem(self, summary: SetAsideSummary) -> str:
+    def describe_problem(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> str:
         """Return what is wrong with the input's refused messages and what to do, or an empty string."""
         name = self._input_name
         facts = []
         if self.is_refusing_most:
             facts.append(f"most of the recent messages were refused, the last on {self.last_refusal}")
-        elif self._has_unresolved_last_refusal(summary):
+        elif self._has_unresolved_last_refusal(summary, max_set_aside_bytes):
             facts.append(f"the current document was refused ({self.last_refusal or 'before the start'})")
-        if not self.max_set_aside_bytes and not summary.message_count:
+        elif self.is_timing_out and not self._reports_last_refusal:
+            facts.append("its last update took longer than limits.update_s")
+        if not max_set_aside_bytes and not summary.message_count:
             return "".join(facts)
         if summary.dropped_count:
             facts.append(f"{summary.dropped_count} refused messages were lost because set_aside_bytes was reached")
-        elif summary.size_bytes > self.max_set_aside_bytes // 2:
+        elif summary.size_bytes > max_set_aside_bytes // 2:
             facts.append("refused messages fill more than half of set_aside_bytes")
         if not facts and not summary.has_urgent_messages:
             return ""
@@ -120,11 +129,11 @@ class RefusalMonitor:
         if not summary.message_count:
             return "; ".join([*facts, f"{discard} ends this report"])
         remedy = f"correct the cause and run `triplewire connectors retry {name}`, then {discard} for the rest"
-        if self._has_unresolved_last_refusal(summary) and not summary.has_urgent_messages:
+        if self._has_unresolved_last_refusal(summary, max_set_aside_bytes) and not summary.has_urgent_messages:
             remedy = f"correct the feed, or the settings and reload; {discard} deletes those that remain"
         place = "" if self._is_persistent else " in memory, where a restart loses them"
         return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
 
-    def _has_unresolved_last_refusal(self, summary: SetAsideSummary) -> bool:
-        is_last_refused = self.reports_last_refusal and bool(self._recent_outcomes) and self._recent_outcomes[-1]
-        return is_last_refused and bool(summary.message_count or not self.max_set_aside_bytes)
+    def _has_unresolved_last_refusal(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> bool:
+        is_last_refused = self._reports_last_refusal and bool(self._recent_outcomes) and self._recent_outcomes[-1]
+        return is_last_refused and bool(summary.message_count or not max_set_aside_bytes)

@@ -13,22 +13,25 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import time
 import uuid
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from triplewire.broker.errors import Overloaded, ShuttingDown
 from triplewire.broker.model import Update
 from triplewire.gates.connectors.conversion.combined_update import combine_updates
-from triplewire.gates.connectors.conversion.template import MessageConversionResult, MessageToUpdateConverter
+from triplewire.gates.connectors.conversion.template import MessageConversionResult
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS, SetAsideMessage
 from triplewire.gates.sparql.update import WriteExecutor
 
+from .ledger import InputLedger, has_changed_nothing
 from .refusals import describe_refusal, is_broker_trouble
+from .settings import InputSettings, SettingsSwitch
 
 _MAX_READY_WAIT_S = 10.0
+_MAX_PAGE_S = 10.0  # a whole page of updates that time out would outlast the request
 
 
 def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
@@ -58,8 +61,7 @@ class RetryReport:
 class SetAsideRetrier:
     """The executor of the requests to list, apply and discard an input's set-aside messages, one at a time.
 
-    It calls `on_emptied` when a request has removed the last message. `restore_body` undoes what the input changed in a
-    body before it stored the message. The input clears `is_ready` while it may apply a stored message by itself.
+    An input that may apply a stored message by itself passes `is_ready`, and clears that event meanwhile.
 
     The methods raise `Overloaded` if the input stops, and `StoreError` if its file cannot be used.
     """
@@ -67,19 +69,17 @@ class SetAsideRetrier:
     def __init__(
         self,
         state_file: InputConnectorStateFile,
-        converter: MessageToUpdateConverter,
+        settings: SettingsSwitch,
+        ledger: InputLedger,
         update_executor: WriteExecutor,
-        *,
-        on_emptied: Callable[[], None],
+        is_ready: asyncio.Event | None = None,
     ) -> None:
         self._state_file = state_file
         self._messages = state_file.set_aside
-        self.converter = converter
-        self.is_ready = asyncio.Event()
-        self.is_ready.set()
-        self.restore_body: Callable[[bytes], bytes] = bytes
+        self._settings = settings
+        self._ledger = ledger
         self._update_executor = update_executor
-        self._on_emptied = on_emptied
+        self._is_ready = is_ready
         self._lock = asyncio.Lock()
         self._is_closed = False
         self._reusable_key_name = ""
@@ -104,14 +104,19 @@ class SetAsideRetrier:
         report = RetryReport()
         try:
             async with asyncio.timeout(_MAX_READY_WAIT_S):
-                await self.is_ready.wait()
+                if self._is_ready is not None:
+                    await self._is_ready.wait()
         except TimeoutError:
             raise Overloaded("the input is still fetching its current document; try again later") from None
         async with self._lock:
+            deadline = time.monotonic() + _MAX_PAGE_S
             for stored in await self.read_page(numbers):
                 self._check_is_open()
-                await self._retry_message(stored, report)
+                async with self._settings.hold() as settings:
+                    await self._retry_message(stored, settings, report)
                 report.last_number = stored.number
+                if time.monotonic() > deadline:
+                    break
             await self._state_file.wait_until_shared()
         return report
 
@@ -126,7 +131,8 @@ class SetAsideRetrier:
     async def close(self) -> None:
         """Refuse further requests, and wait for the message that is being applied."""
         self._is_closed = True
-        self.is_ready.set()
+        if self._is_ready is not None:
+            self._is_ready.set()
         async with self._lock:
             pass
 
@@ -134,12 +140,12 @@ class SetAsideRetrier:
         if self._is_closed:
             raise ShuttingDown("the input is stopping; the remaining messages stay set aside")
 
-    def _convert(self, message: InputMessage) -> MessageConversionResult:
-        return self.converter.convert(replace(message, body=self.restore_body(message.body)))
+    def _convert(self, message: InputMessage, settings: InputSettings) -> MessageConversionResult:
+        return settings.converter.convert(self._ledger.reveal_secrets(message))
 
-    async def _retry_message(self, stored: SetAsideMessage, report: RetryReport) -> None:
+    async def _retry_message(self, stored: SetAsideMessage, settings: InputSettings, report: RetryReport) -> None:
         try:
-            conversion = await self._state_file.call(self._convert, stored.message)
+            conversion = await self._state_file.call(self._convert, stored.message, settings)
         except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
             await self._keep(stored, error, report)
             return
@@ -163,8 +169,7 @@ class SetAsideRetrier:
                 raise
             await self._keep(stored, error, report)
         else:
-            is_noop = result is not None and result.delta is not None and not result.delta
-            await self._remove(stored, report, has_effect=not is_noop or bool(stored.retry_key))
+            await self._remove(stored, report, has_effect=not has_changed_nothing(result) or bool(stored.retry_key))
 
     async def _keep(self, stored: SetAsideMessage, error: Exception, report: RetryReport) -> None:
         reason = describe_refusal(error)
@@ -180,5 +185,5 @@ class SetAsideRetrier:
     async def _delete(self, numbers: range) -> int:
         count = await self._state_file.call(self._messages.remove, numbers)
         if (count or numbers == ALL_NUMBERS) and not self._messages.summary.message_count:
-            self._on_emptied()
+            self._ledger.forget_outcomes()
         return count

@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from support.connectors import running_connectors
 from support.npm import install_npm_packages
 from support.numbered_readings import READINGS_QUERY
 from support.requirements import program
@@ -17,7 +18,6 @@ from support.webhooks import WebhookServer
 
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
-from triplewire.gates.connectors.connectors import Connectors
 
 
 @pytest.fixture
@@ -54,9 +54,8 @@ def connector(engine, tmp_path):
     async def run(section, writes=None, **settings):
         config = build_section(Config, {section: {"a": {"directory": str(tmp_path), **settings}}})
         check_config(config)
-        connectors = Connectors(config, engine.scheduler, writes or engine.scheduler)
-        async with connectors.running():
-            yield lambda: connectors.health()[section]["of"]["a"]
+        async with running_connectors(config, engine.scheduler, writes) as connectors:
+            yield lambda: connectors.status().report[section]["of"]["a"]
 
     return run
 
@@ -85,8 +84,7 @@ def run_connectors(engine, tmp_path):
     async def run(writes=None, **sections):
         config = build_section(Config, {"store": {"data": str(tmp_path / "data")}, **sections})
         check_config(config)
-        connectors = Connectors(config, engine.scheduler, writes or engine.scheduler)
-        async with connectors.running():
+        async with running_connectors(config, engine.scheduler, writes) as connectors:
             yield connectors
 
     return run

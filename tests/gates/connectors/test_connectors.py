@@ -6,6 +6,7 @@ import json
 import sys
 
 import pytest
+from support.connectors import running_connectors
 from support.scheduling import SchedulerHarness
 from support.waiting import until
 from support.webhooks import WebhookServer
@@ -13,7 +14,6 @@ from support.webhooks import WebhookServer
 from triplewire.broker.config import load
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.model import Update
-from triplewire.gates.connectors.connectors import Connectors
 
 PUT = Update("INSERT DATA { <urn:s> <urn:v> 1 }")
 OUTPUT = {"query": "SELECT ?v { ?s <urn:v> ?v }"}
@@ -28,13 +28,13 @@ async def broker():
 
 def connectors(broker, section, **settings):
     overrides = [f"{section}.a.{name}={value}" for name, value in settings.items()]
-    return Connectors(load(environment={}, overrides=overrides), broker.scheduler, broker.scheduler)
+    return running_connectors(load(environment={}, overrides=overrides), broker.scheduler)
 
 
 async def test_health_is_empty_without_configured_connectors(broker):
     configured = connectors(broker, "outputs")
-    async with configured.running():
-        assert configured.health() == {
+    async with configured as running:
+        assert running.status().report == {
             "outputs": {"sent": 0, "waiting": 0, "waiting_bytes": 0, "set_aside": 0, "of": {}},
             "inputs": {
                 **dict.fromkeys(("taken", "refused", "unchanged", "skipped", "lost", "waiting", "set_aside"), 0),
@@ -42,7 +42,7 @@ async def test_health_is_empty_without_configured_connectors(broker):
                 "of": {},
             },
         }
-        assert not any(configured.describe_failing_connectors().values())
+        assert not any(running.status().problems.values())
 
 
 async def test_connector_directory_prevents_resending_after_a_restart(broker, tmp_path):
@@ -50,9 +50,9 @@ async def test_connector_directory_prevents_resending_after_a_restart(broker, tm
     try:
         for _ in range(2):
             configured = connectors(broker, "outputs", url=server.url, directory=tmp_path, **OUTPUT)
-            async with configured.running():
+            async with configured as running:
                 await broker.scheduler.submit(PUT)
-                await _is_delivered(configured, server)
+                await _is_delivered(running, server)
     finally:
         server.stop()
     assert (tmp_path / "outputs" / "a.db").exists()
@@ -83,7 +83,7 @@ async def test_missing_kafka_or_mqtt_library_error_names_the_pip_extra_to_instal
         connectors(broker, "inputs", url=url, jsap=profile, id="X"),
     ):
         with pytest.raises(ConfigError, match=rf"a\.url .*'triplewire\[{extra}\]'"):
-            async with configured.running():
+            async with configured:
                 pass
 
 
@@ -92,14 +92,12 @@ async def test_damaged_state_file_prevents_startup(broker, tmp_path):
     (tmp_path / "outputs" / "a.db").write_bytes(b"no database" * 1000)
     configured = connectors(broker, "outputs", url="http://127.0.0.1:1/", directory=tmp_path, **OUTPUT)
     with pytest.raises(StoreError, match=r"a\.db can't be used"):
-        async with configured.running():
+        async with configured:
             pass
 
 
-async def _is_delivered(running_connectors, server):
+async def _is_delivered(running, server):
     """Check that the receiver has the value and that the queue is empty."""
     await until(
-        lambda: (
-            server.came and "1" in str(server.came[-1].body) and not running_connectors.health()["outputs"]["waiting"]
-        )
+        lambda: server.came and "1" in str(server.came[-1].body) and not running.status().report["outputs"]["waiting"]
     )

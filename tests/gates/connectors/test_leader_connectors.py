@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from support.connectors import running_connectors
 from support.numbered_readings import build_input_settings
 from support.waiting import until
 
 from triplewire.broker.config import Config, build_section
-from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.connectors.leader_connectors import LeaderConnectors
 
 
@@ -28,10 +28,9 @@ async def test_connectors_wait_for_an_unavailable_leader_but_not_for_an_older_on
         inputs = {"a": build_input_settings(f"mqtt://127.0.0.1:{mosquitto.port}/t")}
         config = build_section(Config, {"follow": follow, "inputs": inputs})
         leader = LeaderConnectors(config, None)
-        connectors = Connectors(config, engine.scheduler, engine.scheduler, leader=leader)
-        async with connectors.running():
-            assert not connectors.health()["inputs"]["of"]
-            assert connectors.describe_failing_connectors()["inputs"]
+        async with running_connectors(config, engine.scheduler, leader=leader) as connectors:
+            assert not connectors.status().report["inputs"]["of"]
+            assert connectors.status().problems["inputs"]
             status = 404
-            await until(lambda: connectors.health()["inputs"]["of"])
-            assert not connectors.describe_failing_connectors()["inputs"]
+            await until(lambda: connectors.status().report["inputs"]["of"])
+            assert not connectors.status().problems["inputs"]

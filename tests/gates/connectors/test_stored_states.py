@@ -23,12 +23,12 @@ def sensors(mosquitto):
 
 def read_remedy(connectors, section):
     """Return the settings that the problem asks for."""
-    problem = connectors.describe_failing_connectors()[section]
+    problem = connectors.status().problems[section]
     return tomllib.loads("\n".join(re.findall(r'\w+ = "[^"]*"', problem)))
 
 
 def list_running(connectors, section="inputs"):
-    return sorted(connectors.health()[section]["of"])
+    return sorted(connectors.status().report[section]["of"])
 
 
 async def create_session(run_connectors, mosquitto, **inputs):
@@ -56,7 +56,7 @@ async def test_remedy_for_orphaned_input_state_applies_each_waiting_message_once
     publish_readings(mosquitto, range(5, 10))
     async with run_connectors(inputs={name: settings | remedy, "other": other}) as connectors:
         await poll_until_equal(readings, [*range(10)])
-        assert not any(connectors.describe_failing_connectors().values())
+        assert not any(connectors.status().problems.values())
 
 
 async def test_remedy_for_a_renamed_output_delivers_its_queue_and_repeats_no_alarm(run_connectors, engine, receiver):
@@ -64,18 +64,18 @@ async def test_remedy_for_a_renamed_output_delivers_its_queue_and_repeats_no_ala
     pager |= {"body": "on $s", "body_removed": "off $s"}
     await engine.scheduler.submit(Update("INSERT DATA { <urn:a> a <urn:Alarm> . <urn:b> a <urn:Alarm> }"))
     async with run_connectors(outputs={"old": pager}) as connectors:
-        await until(lambda: connectors.health()["outputs"]["sent"] == 2)
+        await until(lambda: connectors.status().report["outputs"]["sent"] == 2)
         receiver.answer = lambda _: 503
         await engine.scheduler.submit(Update("DELETE DATA { <urn:a> a <urn:Alarm> }"))
-        await until(lambda: connectors.describe_failing_connectors()["outputs"])
+        await until(lambda: connectors.status().problems["outputs"])
     receiver.answer = lambda _: 200
     async with run_connectors(outputs={"new": pager}) as connectors:
         assert not list_running(connectors, "outputs")
         remedy = read_remedy(connectors, "outputs")
     async with run_connectors(outputs={"new": pager | remedy}) as connectors:
         await engine.scheduler.submit(Update("INSERT DATA { <urn:c> a <urn:Alarm> }"))
-        await until(lambda: connectors.health()["outputs"]["sent"] == 2)
-        assert not any(connectors.describe_failing_connectors().values())
+        await until(lambda: connectors.status().report["outputs"]["sent"] == 2)
+        assert not any(connectors.status().problems.values())
     assert [request.body for request in receiver.came[2:]] == [b"off urn:a", b"on urn:c"]
 
 
@@ -85,11 +85,11 @@ async def test_forgetting_orphaned_state_starts_the_waiting_input(run_connectors
     inputs = {name: {**sensors, "client_id": "building"}}
     async with run_connectors(inputs=inputs) as connectors:
         await connectors.forget_orphan(ConnectorName("inputs", "old"))
-        assert connectors.health()["inputs"]["of"][name]["client_id"] == "building"
+        assert connectors.status().report["inputs"]["of"][name]["client_id"] == "building"
         with pytest.raises(NotFound):
             await connectors.forget_orphan(ConnectorName("inputs", name))
     async with run_connectors(inputs=inputs) as connectors:
-        assert (list_running(connectors), connectors.describe_failing_connectors()["inputs"]) == ([name], "")
+        assert (list_running(connectors), connectors.status().problems["inputs"]) == ([name], "")
 
 
 async def test_damaged_orphan_is_reported_but_foreign_and_used_files_are_not(run_connectors, sensors, tmp_path):
@@ -99,7 +99,7 @@ async def test_damaged_orphan_is_reported_but_foreign_and_used_files_are_not(run
         async with run_connectors(inputs={"ours": sensors}) as connectors:
             assert read_remedy(connectors, "inputs") == {"state_name": "damaged"}
             await connectors.forget_orphan(ConnectorName("inputs", "damaged"))
-            assert not connectors.describe_failing_connectors()["inputs"]
+            assert not connectors.status().problems["inputs"]
 
 
 async def test_client_id_resumes_the_session_after_the_state_is_lost(

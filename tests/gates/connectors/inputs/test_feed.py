@@ -53,7 +53,7 @@ async def serve(feed, document):
 
 
 def read_health(connectors):
-    return connectors.health()["inputs"]["of"]["a"]
+    return connectors.status().report["inputs"]["of"]["a"]
 
 
 @pytest.mark.parametrize("has_etag", [True, False])
@@ -128,8 +128,8 @@ async def test_another_url_or_name_does_not_repeat_the_document(run_connectors, 
     async with poll(f"{feed.url}2?key={KEY}", every_s=0.03):
         await until(feed.has_more_requests())
     async with run_connectors(inputs={"b": build_feed_settings(f"{feed.url}2")}) as connectors:
-        assert not connectors.health()["inputs"]["of"]
-        assert "state_name" in connectors.describe_failing_connectors()["inputs"]
+        assert not connectors.status().report["inputs"]["of"]
+        assert "state_name" in connectors.status().problems["inputs"]
     async with run_connectors(inputs={"b": build_feed_settings(f"{feed.url}2", state_name="a")}):
         await until(feed.has_more_requests())
     assert await readings() == [1]
@@ -162,7 +162,7 @@ async def test_failed_poll_is_reported_and_retried(poll, feed, readings, name):
     respond, cause = _FAILURES[name]
     feed.respond = lambda _: respond()
     async with poll(timeout_s=0.3 if name == "dripping" else 30, document_bytes=100_000) as connectors:
-        await until(lambda: cause in connectors.describe_failing_connectors()["inputs"])
+        await until(lambda: cause in connectors.status().problems["inputs"])
         feed.respond = lambda _: (200, _GZIP, gzip.compress(encode_readings(1)))
         await until(lambda: read_health(connectors)["taken"] and not read_health(connectors)["trouble"])
         assert read_health(connectors)["set_aside"] == 0
@@ -228,7 +228,7 @@ async def test_secrets_that_the_feed_repeats_are_not_recorded(poll, feed, secret
         for response in responses:
             feed.respond = lambda _, response=response: response
             await until(feed.has_more_requests())
-            records.append(json.dumps(connectors.health()))
+            records.append(json.dumps(connectors.status().report))
         assert read_health(connectors)["set_aside"] == read_health(connectors)["unchanged"] == 1
     records += [path.read_bytes().decode("latin-1") for path in (tmp_path / "data").rglob("*.*")]
     config = build_section(Config, {"inputs": {"a": build_feed_settings(url, **settings)}})
@@ -240,7 +240,7 @@ async def test_reason_has_no_part_of_a_long_key(poll, feed):
     feed.document = encode_readings(KEY * 100)
     async with poll(f"{feed.url}?key={KEY * 100}") as connectors:
         await until(lambda: read_health(connectors)["set_aside"])
-        assert KEY not in json.dumps(connectors.health())
+        assert KEY not in json.dumps(connectors.status().report)
 
 
 async def test_retry_of_a_masked_document_stores_its_values_as_text(poll, feed, engine):

@@ -29,7 +29,7 @@ def run_input(run_connectors, mosquitto):
         async with run_connectors(submit and SimpleNamespace(submit=submit), inputs={"a": settings}) as connectors:
 
             def health():
-                return connectors.health()["inputs"]["of"]["a"]
+                return connectors.status().report["inputs"]["of"]["a"]
 
             async def send(*payloads):
                 expected = health()["taken"] + len(payloads)

@@ -12,13 +12,12 @@ from triplewire.broker.config.connector_kinds import WEBHOOK, ConnectorKind
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.gates.connectors.message import MessageSource
 from triplewire.gates.connectors.outputs.sink import OutputSink
+from triplewire.gates.connectors.post import read_secret_hash
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
-from .message import MessageSource
-
 if TYPE_CHECKING:
-    from triplewire.gates.connectors.inputs.input import InputConnector
     from triplewire.gates.connectors.outputs.query_variables import QueryVariables
 
 log = logging.getLogger("triplewire.gates.connectors")
@@ -32,7 +31,7 @@ def check_sink(path: str, config: OutputConfig, variables: QueryVariables) -> No
     if config.kind is not WEBHOOK:
         create_sink(path, "", config, "")
         return
-    from triplewire.gates.connectors.transports.webhook import WebhookSink
+    from .webhook import WebhookSink
 
     webhook = WebhookSink(path, "", config, variables.names)
     variables.check_selected(path, webhook.template_variables)
@@ -41,7 +40,11 @@ def check_sink(path: str, config: OutputConfig, variables: QueryVariables) -> No
 
 
 def check_source(path: str, config: InputConfig) -> None:
-    """Raise `ConfigError` if an input's source cannot be created. The input's own state is not opened."""
+    """Raise `ConfigError` if an input's source or secret is unusable. The input's own state is not opened."""
+    if config.receive:
+        if config.secret:
+            read_secret_hash(path, config)
+        return
     with contextlib.closing(InputConnectorStateFile(None, config.in_flight, None, config.client_id)) as state:
         create_source(path, config, state)
 
@@ -56,13 +59,6 @@ def create_source(path: str, config: InputConfig, state: InputConnectorStateFile
     """Create an input's source without connecting. Raise `ConfigError` if a file or a library is missing."""
     source: MessageSource = _import_module_of(path, config.kind).create_source(path, config, state)
     return source
-
-
-def find_input_class(path: str, config: InputConfig) -> type[InputConnector]:
-    """Return the class of an input's connector."""
-    from triplewire.gates.connectors.inputs.input import InputConnector
-
-    return getattr(_import_module_of(path, config.kind), "INPUT_CLASS", InputConnector)
 
 
 def _import_module_of(path: str, kind: ConnectorKind | None) -> ModuleType:

@@ -9,7 +9,7 @@ from support.feeds import build_post_settings, encode_readings
 
 from triplewire.broker.errors import Forbidden, IdempotencyKeyReused, MalformedRequest, NotFound, Overloaded
 from triplewire.broker.rights import Rights
-from triplewire.gates.connectors.inputs.post import Post, PostOutcome
+from triplewire.gates.connectors.post import Post, PostOutcome
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 
 
@@ -32,7 +32,7 @@ async def test_concurrent_posts_are_applied_once_for_each_key(receive, readings)
             await connectors.apply_post(build_post(99, idempotency_key="k:1"))
         await connectors.apply_post(build_post(21, idempotency_key="k:1", sender="other"))
         await connectors.apply_post(build_post(22, idempotency_key="k:1", input_name="b"))
-        health = connectors.health()["inputs"]
+        health = connectors.status().report["inputs"]
         assert (health["taken"], health["skipped"], health["set_aside"]) == (22, 20, 0)
     assert await readings() == [*range(1, 23)]
 
@@ -43,7 +43,7 @@ async def test_refused_post_is_applied_once_by_its_sender_or_the_operator(receiv
         for post in first, second, first, build_post(3):
             with pytest.raises(MalformedRequest, match="reading"):
                 await connectors.apply_post(post)
-        assert connectors.health()["inputs"]["set_aside"] == 3
+        assert connectors.status().report["inputs"]["set_aside"] == 3
     async with receive() as connectors:
         await connectors.apply_post(first)
         assert (await connectors.get_retrier("a").retry_page(ALL_NUMBERS)).applied == 2
@@ -58,7 +58,7 @@ async def test_post_with_limited_rights_is_never_applied_beyond_them(receive, re
             await connectors.apply_post(build_post(1, rights=rights))
         with pytest.raises(MalformedRequest):
             await connectors.apply_post(build_post("x", rights=rights))
-        assert connectors.health()["inputs"]["set_aside"] == 0
+        assert connectors.status().report["inputs"]["set_aside"] == 0
     assert await readings() == []
 
 

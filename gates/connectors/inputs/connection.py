@@ -22,6 +22,7 @@ _PROCESSING_SETTINGS = (
     "zone",
     "retained",
     "batch",
+    "must_change",
     "max_lag_s",
     "max_silence_s",
     "set_aside_bytes",

@@ -1,0 +1,72 @@
+"""The composition of each kind of input from its parts."""
+
+from __future__ import annotations
+
+from triplewire.broker.config.connector_kinds import FEED, POST
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.transports.loading import create_source
+from triplewire.gates.sparql.update import WriteExecutor
+
+from .attempts import Attempts
+from .feed import FeedApplier
+from .input import InputConnector
+from .journaled_keys import JournaledKeyExecutor
+from .ledger import InputLedger
+from .ordered import OrderedApplier
+from .post_intake import PostIntake
+from .retry import SetAsideRetrier
+from .settings import InputSettings, SettingsSwitch
+from .source_intake import SourceIntake
+from .submission import UpdateSubmitter
+
+
+def assemble_input(
+    name: str, settings: InputSettings, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+) -> InputConnector:
+    """Create an input without running it. It submits to `writes`, whose store may be one that `recognizes_keys`.
+
+    Raises:
+        ConfigError: A file or a library is missing.
+    """
+    switch = SettingsSwitch(settings)
+    if settings.config.kind is POST:
+        return _assemble_for_posts(name, switch, state, writes)
+    assemble = _assemble_for_feed if settings.config.kind is FEED else _assemble_for_topic
+    return assemble(name, switch, state, writes, recognizes_keys=recognizes_keys)
+
+
+def _assemble_for_posts(
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor
+) -> InputConnector:
+    ledger = InputLedger(name, state, switch)
+    intake = PostIntake(state, switch, ledger, writes)
+    return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
+
+
+def _assemble_for_topic(
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+) -> InputConnector:
+    source = create_source(f"inputs.{name}", switch.current.config, state)
+    ledger = InputLedger(name, state, switch)
+    attempts = Attempts(name, switch)
+    submitter = UpdateSubmitter(writes, switch, attempts, recognizes_keys=recognizes_keys)
+    intake = SourceIntake(source, OrderedApplier(submitter, state, ledger, attempts), switch, ledger, attempts)
+    return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
+
+
+def _assemble_for_feed(
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+) -> InputConnector:
+    from triplewire.gates.connectors.transports import feed  # only feeds need httpx
+
+    from .secret_mask import SecretMask
+
+    source = feed.create_source(f"inputs.{name}", switch.current.config, state)
+    switch.add_listener(lambda settings: source.restart(settings.config.every_s))
+    ledger = InputLedger(name, state, switch, mask=SecretMask(source.client.secrets), reports_last_refusal=True)
+    attempts = Attempts(name, switch)
+    submitter = UpdateSubmitter(JournaledKeyExecutor(writes), switch, attempts, recognizes_keys=recognizes_keys)
+    applier = FeedApplier(OrderedApplier(submitter, state, ledger, attempts), state, ledger, attempts)
+    intake = SourceIntake(source, applier, switch, ledger, attempts)
+    retrier = SetAsideRetrier(state, switch, ledger, writes, source.is_settled)
+    return InputConnector(intake, retrier, switch, ledger, state)

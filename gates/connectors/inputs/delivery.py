@@ -1,0 +1,50 @@
+"""A message from a topic or a feed on its way through an input, and the interface of the code that applies it."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from triplewire.broker.model import Update
+from triplewire.gates.connectors.message import InputMessage
+
+from .settings import InputSettings
+
+
+class DeliveryState(enum.Enum):
+    """What has become of a message. Any but a pending one can be acknowledged."""
+
+    PENDING = enum.auto()
+    APPLIED = enum.auto()  # also if the message had nothing to apply
+    REFUSED = enum.auto()
+
+
+@dataclass(slots=True)
+class Delivery:
+    """A received message, and what an input has made of it so far.
+
+    Attributes:
+        idempotency_key: The key of the message's update, which stays the same if the message is converted again.
+        may_be_applied: Whether an earlier delivery, or an attempt with an unknown outcome, may have been applied.
+        converted_with: The settings that `updates` and `skipped_element_count` come from, once there are any.
+    """
+
+    message: InputMessage
+    state: DeliveryState = DeliveryState.PENDING
+    idempotency_key: str = ""
+    may_be_applied: bool = False
+    converted_with: InputSettings | None = None
+    updates: Sequence[Update] = ()
+    skipped_element_count: int = 0
+
+
+class DeliveryApplier(Protocol):
+    """The code that turns the messages of a source into updates, and submits them."""
+
+    async def apply_next(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
+        """Apply or refuse the first of `deliveries`, which is pending, and perhaps further ones.
+
+        If a reload replaces `settings` meanwhile, the first one can stay pending.
+        """

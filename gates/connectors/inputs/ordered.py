@@ -1,0 +1,152 @@
+"""Applies the messages of a source in order, and each exactly once.
+
+The messages that were received together are converted together, and one transaction persists their idempotency keys.
+After a reload, those that are still pending are converted again, and keep their keys.
+
+The updates are submitted strictly one after the other, because the store takes a key's number as proof that all lower
+numbers were applied. With the setting `batch`, several messages form one update under the key of the last one.
+
+A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
+is applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+
+from triplewire.broker.errors import UpdateTimedOut
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.state.set_aside import Refusal
+
+from .attempts import Attempts
+from .delivery import Delivery, DeliveryState
+from .ledger import InputLedger, has_changed_nothing
+from .refusals import describe_refusal
+from .settings import InputSettings
+from .submission import SettingsReplaced, UpdateSubmitter
+
+
+class OrderedApplier:
+    """A `DeliveryApplier` that recognizes a redelivered message by its delivery ID."""
+
+    def __init__(
+        self, submitter: UpdateSubmitter, state_file: InputConnectorStateFile, ledger: InputLedger, attempts: Attempts
+    ) -> None:
+        self._submitter = submitter
+        self._state_file = state_file
+        self._ledger = ledger
+        self._attempts = attempts
+
+    async def apply_next(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
+        """Convert the pending deliveries unless `settings` have done so already, and apply their first batch."""
+        if deliveries[0].converted_with is not settings:
+            await self._convert(list(_select_pending(deliveries)), settings)
+        if batch := _take_batch(_select_pending(deliveries), settings.config.batch):
+            with suppress(SettingsReplaced):
+                await self._apply_batch(batch)
+
+    async def _convert(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
+        """Give the deliveries their keys and updates, and finish those that have no update."""
+        errors = await self._attempts.repeat(
+            partial(self._state_file.call, self._assign_keys_and_updates, deliveries, settings)
+        )
+        failures = []
+        for delivery, error in zip(deliveries, errors, strict=True):
+            if delivery.state is DeliveryState.REFUSED:
+                self._ledger.count_redelivered()
+            elif error is None:
+                if not delivery.updates:
+                    self._finish(delivery, has_effect=bool(delivery.skipped_element_count))
+            elif await self._submitter.was_applied(delivery):  # with the settings from before a restart or a reload
+                delivery.state = DeliveryState.APPLIED
+                self._ledger.count_redelivered()
+            else:
+                failures.append((delivery, error))
+        if failures:
+            await self._refuse(failures)
+
+    def _assign_keys_and_updates(
+        self, deliveries: Sequence[Delivery], settings: InputSettings
+    ) -> list[Exception | None]:
+        """Fill in the deliveries on the state file's thread, and return the error of each, if it has one."""
+        if deliveries[0].converted_with is None:
+            self._assign_keys(deliveries)
+        return [_assign_updates(delivery, settings) for delivery in deliveries]
+
+    def _assign_keys(self, deliveries: Sequence[Delivery]) -> None:
+        """Persist a key for each delivery, and mark it as refused if an earlier delivery was set aside."""
+        keys = self._state_file.assign_idempotency_keys([delivery.message for delivery in deliveries])
+        set_aside_keys = self._state_file.set_aside.find_deliveries(
+            [key.text for key in keys if key.is_from_earlier_delivery]
+        )
+        for delivery, key in zip(deliveries, keys, strict=True):
+            delivery.idempotency_key = key.text
+            delivery.may_be_applied = key.is_from_earlier_delivery
+            if key.text in set_aside_keys:
+                delivery.state = DeliveryState.REFUSED
+
+    async def _apply_batch(self, batch: Sequence[Delivery]) -> None:
+        try:
+            result = await self._submitter.submit(batch)
+        except SettingsReplaced:
+            raise
+        except Exception as error:  # noqa: BLE001 - no message may stop the input
+            if len(batch) == 1:
+                await self._refuse([(batch[0], error)])
+            else:  # nothing was applied, and the culprit is unknown
+                for delivery in batch:
+                    await self._apply_batch([delivery])
+        else:
+            for delivery in batch:
+                self._finish(delivery, has_effect=delivery.may_be_applied or not has_changed_nothing(result))
+
+    def _finish(self, delivery: Delivery, *, has_effect: bool) -> None:
+        delivery.state = DeliveryState.APPLIED
+        self._ledger.count_applied(delivery.message, delivery.skipped_element_count, has_effect=has_effect)
+
+    async def _refuse(self, failures: Sequence[tuple[Delivery, Exception]]) -> None:
+        """Store refused messages so that they survive a crash or a takeover, and count them."""
+        refusals = [Refusal(each.message, describe_refusal(error), each.idempotency_key) for each, error in failures]
+        await self._attempts.repeat(partial(self._ledger.set_aside, refusals))
+        await self._attempts.repeat(self._state_file.wait_until_shared)
+        for (delivery, error), refusal in zip(failures, refusals, strict=True):
+            delivery.state = DeliveryState.REFUSED
+            self._ledger.count_refused(refusal)
+            if isinstance(error, UpdateTimedOut):
+                self._ledger.record_timeout()
+
+
+def _assign_updates(delivery: Delivery, settings: InputSettings) -> Exception | None:
+    """Convert the message of a delivery. Return the error if that fails."""
+    delivery.converted_with = settings
+    try:
+        delivery.updates, delivery.skipped_element_count = settings.converter.convert(delivery.message)
+    except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
+        return error
+    return None
+
+
+def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
+    return (delivery for delivery in deliveries if delivery.state is DeliveryState.PENDING)
+
+
+def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delivery]:
+    """Return the first deliveries that are from one partition and have up to `max_updates` together.
+
+    A message that may have been applied stays alone, since its neighbors may not have been.
+    """
+    batch: list[Delivery] = []
+    update_count = 0
+    for delivery in deliveries:
+        update_count += len(delivery.updates)
+        if batch and (
+            update_count > max_updates
+            or delivery.message.partition != batch[0].message.partition
+            or delivery.may_be_applied
+            or batch[0].may_be_applied
+        ):
+            break
+        batch.append(delivery)
+    return batch

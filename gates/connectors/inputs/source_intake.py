@@ -1,0 +1,90 @@
+"""The loop that reads a topic or a feed, and acknowledges each message after it was applied or set aside."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+
+from triplewire.broker.errors import StoreError
+from triplewire.gates.connectors.message import Backlog, InputMessage, MessageSource, SourceUnavailable
+
+from .attempts import Attempts
+from .delivery import Delivery, DeliveryApplier, DeliveryState
+from .input import IntakeState
+from .ledger import InputLedger
+from .settings import SettingsSwitch
+
+
+class SourceIntake:
+    """An `Intake` that passes the messages of `source` to `applier`, in order."""
+
+    def __init__(
+        self,
+        source: MessageSource,
+        applier: DeliveryApplier,
+        settings: SettingsSwitch,
+        ledger: InputLedger,
+        attempts: Attempts,
+    ) -> None:
+        self._source = source
+        self._applier = applier
+        self._settings = settings
+        self._ledger = ledger
+        self._attempts = attempts
+        self._deliveries: deque[Delivery] = deque()  # from the oldest pending one on
+        # Stands in for the age of the source's next message, so that the lag does not drop between two receives.
+        self._next_message_waiting_since: float | None = None
+
+    def describe_state(self) -> IntakeState:
+        """Return the intake's state. Its backlog includes the messages that were received but are still pending."""
+        at_source = self._source.backlog
+        times = [each.message.waiting_since for each in self._deliveries if each.state is DeliveryState.PENDING]
+        count = len(times) + at_source.message_count
+        times += [since for since in (at_source.waiting_since, self._next_message_waiting_since) if since is not None]
+        return IntakeState(
+            Backlog(count, min(times, default=None), at_source.has_uncounted_messages),
+            self._source.dropped_message_count,
+            self._attempts.last_error or self._source.last_error,
+        )
+
+    async def run(self) -> None:
+        """Receive, apply and acknowledge messages, until cancelled."""
+        while True:
+            try:
+                messages = await self._source.receive()
+                self._deliveries = deque(map(Delivery, messages))
+                self._next_message_waiting_since = None
+                if not all(message.is_mqtt_retained for message in messages):  # those may be of any age
+                    self._ledger.record_arrival()
+                if messages:
+                    await self._process(messages)
+            except (SourceUnavailable, StoreError) as error:
+                await self._attempts.back_off(error)
+            else:
+                self._attempts.reset()
+
+    async def close(self) -> None:
+        """Disconnect from the server."""
+        await self._source.close()
+
+    async def _process(self, messages: Sequence[InputMessage]) -> None:
+        acknowledged_count = 0
+        while self._deliveries:
+            await self._applier.apply_next(self._deliveries, await self._settings.wait_until_resumed())
+            await self._remove_finished_deliveries()
+            if self._deliveries and self._source.acknowledges_without_round_trip:
+                finished_count = len(messages) - len(self._deliveries)
+                await self._source.acknowledge(messages[acknowledged_count:finished_count])
+                acknowledged_count = finished_count
+        if self._source.backlog.message_count:
+            self._next_message_waiting_since = messages[-1].waiting_since
+        await self._source.acknowledge(messages[acknowledged_count:])
+
+    async def _remove_finished_deliveries(self) -> None:
+        """Remove the deliveries before the first pending one, and persist it if too many of them were refused."""
+        is_urgent = False
+        while self._deliveries and self._deliveries[0].state is not DeliveryState.PENDING:
+            is_refused = self._deliveries.popleft().state is DeliveryState.REFUSED
+            is_urgent |= self._ledger.record_outcome(is_refused=is_refused)
+        if is_urgent:
+            await self._attempts.repeat(self._ledger.mark_urgent)
