@@ -36,7 +36,7 @@ jobs:
         with:
           repository: w3c/data-shapes
           path: data-shapes
-          sparse-checkout: data-shapes-test-suite/tests/core
+          sparse-checkout: data-shapes-test-suite/tests
       - name: Check
         env:
           # The JSAP files must be collected by hand, so their tests are reported as not run.
