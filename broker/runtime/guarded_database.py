@@ -76,7 +76,7 @@ class GuardedDatabase:
             status = self._path.stat()
             previous = self._own_statuses[self._path]
             if os.path.samestat(status, previous):
-                self._is_overwritten |= status.st_mtime_ns != previous.st_mtime_ns and not is_change_expected
+                self._is_overwritten |= not is_change_expected and _was_written(previous, status)
                 self._own_statuses[self._path] = status
 
     def _remember_own_files(self, path: Path) -> None:
@@ -90,19 +90,18 @@ class GuardedDatabase:
             if path is None:
                 return ""
             self._check_not_overwritten()
-            if self._is_overwritten:
+            losses = [loss for file, status in self._own_statuses.items() if (loss := describe_file_loss(file, status))]
+            if losses:
+                try:
+                    self._move_to_copy(path)
+                except (OSError, sqlite3.Error) as error:
+                    raise StoreError(f"{losses[0]}, and cannot be written again: {error}") from error
+            if self._is_overwritten:  # a copy has the same damage
                 raise StoreError(
                     f"another program has written to {path}, so it may be damaged: stop the broker, and restore the "
                     "file from a backup or check it with `triplewire journal verify`"
                 )
-            losses = [loss for file, status in self._own_statuses.items() if (loss := describe_file_loss(file, status))]
-            if not losses:
-                return ""
-            try:
-                self._move_to_copy(path)
-            except (OSError, sqlite3.Error) as error:
-                raise StoreError(f"{losses[0]}, and cannot be written again: {error}") from error
-            return losses[0]
+            return losses[0] if losses else ""
 
     def _move_to_copy(self, path: Path) -> None:
         path.parent.mkdir(mode=self._folder_mode, parents=True, exist_ok=True)
@@ -131,3 +130,13 @@ class GuardedDatabase:
         with self._lock:
             self._path = None
             self.connection.close()
+
+
+def _was_written(previous: os.stat_result, status: os.stat_result) -> bool:
+    """Return whether a file's contents may have changed between two of its statuses.
+
+    `touch` sets all three times to the present, while a write leaves the access time alone. The contents cannot be
+    compared, because closing any descriptor of the file would release SQLite's locks.
+    """
+    is_touched = status.st_atime_ns == status.st_mtime_ns == status.st_ctime_ns and status.st_size == previous.st_size
+    return status.st_mtime_ns != previous.st_mtime_ns and not is_touched

@@ -131,4 +131,5 @@ def test_history_that_is_overwritten_in_place_is_reported(start, tmp_path):
     path = tmp_path / "data" / "history" / "values.sqlite"
     set_value(broker, "a", 1)
     assert read_values(broker) == [("a", "1")]
-    wait_until(lambda: path.write_bytes(path.read_bytes()) and str(path) in describe_storage_problem(broker))
+    contents = path.read_bytes()
+    wait_until(lambda: path.write_bytes(contents) and str(path) in describe_storage_problem(broker))
