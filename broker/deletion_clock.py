@@ -36,6 +36,8 @@ MIN_STEP_S = 15 * 60.0
 SAVE_INTERVAL_S = 5 * 60.0
 _WAIT_PER_STEP = 0.1
 _MAX_WAIT_S = 14 * 86_400.0
+# A machine that was off for a night or a weekend has no problem, although its deletions wait too.
+_MAX_UNREPORTED_STEP_S = 3 * 86_400.0
 # A date lasts this long before and after its noon in UTC, in one time zone or another.
 _DATE_RADIUS_S = 26 * 3600.0
 _NS_PER_SECOND = 10**9
@@ -135,9 +137,9 @@ class DeletionClock:
         return {"behind_s": round(state.step_s) * is_held, "held_for_s": math.ceil(state.wait_s) * is_held}
 
     def describe_hold(self) -> str:
-        """Say why and until when deletions are held, or return an empty string if they are not."""
+        """Say why and until when deletions are held. Return an empty string unless the step is unusually large."""
         state = self.read_state()
-        if state.step_s <= 0:
+        if state.step_s <= _MAX_UNREPORTED_STEP_S:
             return ""
         now_s = state.expected_s + state.step_s
         return (

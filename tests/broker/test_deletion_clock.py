@@ -80,6 +80,12 @@ def test_machine_that_was_off_catches_up_at_the_announced_time(machine, off_for,
     assert machine.run(5) == 0
 
 
+@pytest.mark.parametrize(("off_for", "is_reported"), [(14 * HOUR, False), (64 * HOUR, False), (4 * DAY, True)])
+def test_stop_for_a_night_or_a_weekend_holds_deletions_without_a_problem(machine, off_for, is_reported):
+    machine.restart(off_for=off_for)
+    assert (machine.run(0), bool(machine.clock.describe_hold())) == (-off_for, is_reported)
+
+
 def test_further_step_waits_for_itself(machine):
     machine.restart(off_for=YEAR)
     machine.run(13 * DAY)
