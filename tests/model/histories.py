@@ -80,12 +80,14 @@ class Histories:
 
     Attributes:
         state: The leader's state at the last check, or None if its directory is new.
+        sender: The client whose write the next check sees. Unless it may write a graph, it replaces no point from it.
     """
 
     def __init__(self, *, is_enabled):
         self.is_enabled = is_enabled
         self.max_age = ""  # too long to delete anything; a reload that changes it opens the files again
         self.state = None
+        self.sender = OPERATOR
         self._new_points = []  # of the last check
         self._follower_points = ()
         self._snapshot_count = None
@@ -114,7 +116,13 @@ class Histories:
             added, removed = (parse_nquads("\n".join(record[side])) for side in ("added", "removed"))
             views.insert(0, View(views[0].quads.difference(added).union(removed)))
         times_ms = [round(datetime.fromisoformat(record["time"]).timestamp() * 1000) for record in records]
-        candidates = [_list_points(views, times_ms)]
+        fixed_points = {
+            point[:3]
+            for point in state.points
+            if HISTORIES[point.history].has_time and not self.sender.may_write(HISTORIES[point.history].graph)
+        }
+        self.sender = OPERATOR
+        candidates = [[point for point in _list_points(views, times_ms) if point[:3] not in fixed_points]]
         if self.state is None:  # the history starts after the record of the start's inference, if there is one
             candidates = [_list_points([View(()), *views[n:]], [None, *times_ms[n:]]) for n in (0, 1)]
         points, has_missing_period = _read_points(leader)

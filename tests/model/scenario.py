@@ -13,6 +13,7 @@ from triplewire.clients import cli
 
 from .histories import Histories
 from .inference import GRAPH_LISTS, Inference
+from .inputs import MeterInput
 from .mistakes import MISTAKES
 from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
@@ -73,6 +74,7 @@ class Scenario:
         self._model = Model([self._inference, self._triggers, self._retention, self._validation])
         self._leader_settings = self._follower_settings = None  # those that are in force
         self._histories = Histories(is_enabled=rng.random() < 0.4)
+        self._input = MeterInput(is_enabled=rng.random() < 0.4)
         self._data = self._name_path("data")
         self._has_leader_restarted = self._was_reload_refused = False
         self._keyed_writes = []
@@ -116,7 +118,7 @@ class Scenario:
         self._histories.check_leader(self._leader, self._data)
         if self._follower.port:
             self._histories.check_follower(self._follower, snapshot_count)
-        expected_problems = {"deletions": model.clock_error_s, "settings": self._was_reload_refused}
+        expected_problems = {"deletions": model.clock_error_s > 3 * 86_400, "settings": self._was_reload_refused}
         assert set(health["problems"]) == {name for name, is_expected in expected_problems.items() if is_expected}
         assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
@@ -237,6 +239,25 @@ class Scenario:
         assert all(section in error for error in report["errors"])
         self._was_reload_refused = True
 
+    @step(6)
+    def rename_property_of_input(self):
+        """Change an input and its history with one reload, while posts arrive. The history lasts for this step."""
+        if not self._input.is_enabled:
+            return
+        history_name = f"meter{next(self._numbers)}"
+        self._reload_input({history_name: self._input.build_history()})
+        with self._input.posting(self._leader, self._model, history_name):
+            self._input.property = f":reading{next(self._numbers)}"
+            self._reload_input({history_name: self._input.build_history()})
+        self._reload_input({})
+
+    def _reload_input(self, more_histories):
+        settings = self._leader_settings
+        settings["inputs"] = self._input.build_settings()
+        report = self._leader.call("reload", settings | {"history": settings["history"] | more_histories}, True)
+        assert report["result"] == "applied", report
+        self._was_reload_refused = False
+
     def _edit_features(self, inference, triggers, retention, validation):
         rng = self._rng
         if rng.random() < 0.5:
@@ -265,6 +286,7 @@ class Scenario:
         """Kill the leader after the record of a write or of one of its consequences, and then retry the write."""
         self._outrun_histories()
         client, write, key = self._draw_client(), draw_write(self._rng, self._model), f"key-{next(self._numbers)}"
+        self._histories.sender = client
         self._leader.call("die_after", self._rng.randint(1, 3))
         with contextlib.suppress(OSError, HTTPException):
             self._leader.send(client, write.http, key)
@@ -345,6 +367,7 @@ class Scenario:
         """Send a write, and check that the broker accepts, repeats or refuses it as the model does."""
         print(f"{client.name} sends to {self._name(broker)} with the key {key}: {write.http}")
         response = broker.send(client, write.http, key)
+        self._histories.sender = client
         try:
             expected = "repeated" if self._model.write(client, write, key) else "applied"
         except RefusedError as error:
@@ -401,6 +424,7 @@ class Scenario:
         engine = rng.choice(["memory"] * 6 + ["disk"])
         settings = self._build_settings()
         settings["http"]["port"] = self._port
+        settings["inputs"] = self._input.build_settings()
         settings["store"] = {"data": str(self._data), "engine": engine}
         settings["journal"] = {"fsync": "never", "snapshot_bytes": rng.choice([2000, 10**8])}
         if engine == "memory" and rng.random() < 0.05:  # those of the disk engine are not forks, and start slowly
