@@ -253,6 +253,17 @@ def test_repeated_record_is_applied_once_and_undoing_ends_with_its_period(tmp_pa
         assert file.count_key_columns() is None
 
 
+def test_undoing_a_deletion_keeps_a_value_that_was_corrected_since(tmp_path):
+    (correction,) = encode_backfill_parts({"<urn:a>": {1: (2, 7.0, None)}})
+    delete_above_five = json.dumps(json.loads(DELETE_ALL) | {"above": 5})
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        apply_edit(file, "fill", EditKind.BACKFILL, ONE_POINT)
+        apply_edit(file, "delete", EditKind.DELETE, DELETE_ALL)
+        apply_edit(file, "correct", EditKind.BACKFILL, correction)
+        assert apply_edit(file, "undo", EditKind.UNDO, '{"edit": "delete"}')["restored"] == 0
+        assert apply_edit(file, "count", EditKind.DELETE, delete_above_five)["deleted"] == 1
+
+
 def test_edit_is_ignored_by_a_history_with_other_graphs_or_columns(tmp_path):
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
         file.require_reconciliation(frozenset({"urn:private"}))

@@ -342,6 +342,14 @@ def test_results_beyond_the_limit_wait_and_hold_up_nothing(tmp_path):
         assert (broker.problem, broker.read_values(FAILURE)) == ("", [])
 
 
+def test_results_of_a_dropped_graph_no_longer_count_toward_the_limit(tmp_path):
+    with Broker(tmp_path, HOT_SHAPE, ALL_GRAPHS | {"max_results": 1}) as broker:
+        broker.change(f"INSERT DATA {{ GRAPH :north {{ {HOT_SENSOR} }} }}")
+        broker.change("DROP GRAPH :north")
+        broker.change(f"INSERT DATA {{ GRAPH :south {{ {HOT_SENSOR} }} }}")
+        assert (len(broker.list_results(SOUTH)), broker.problem) == (1, "")
+
+
 def test_solution_can_signal_a_failure(tmp_path):
     with Broker(
         tmp_path, f":Shape sh:targetNode :s ; sh:sparql {select('SELECT * { $this :p ?failure }')} ."

@@ -6,6 +6,7 @@ import itertools
 import shutil
 import stat
 import threading
+from contextlib import closing
 from pathlib import PurePath
 
 import httpx
@@ -29,8 +30,10 @@ from support.webhooks import WebhookServer
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.server.backup.directory import BrokerFileCopier
 from triplewire.clients import cli
+from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture
@@ -71,6 +74,7 @@ def read_health(broker, headers):
     return httpx.get(f"{broker.http}/health", headers=headers, timeout=60).json()
 
 
+@pytest.mark.slow
 def test_backup_under_load_replaces_a_killed_broker(start, mosquitto, pager, tmp_path):
     settings = [*list_settings(tmp_path, mosquitto.port, pager.url), "journal.snapshot_bytes=20000"]
     broker = start(tmp_path / "data", settings)
@@ -115,6 +119,7 @@ def test_backup_under_load_replaces_a_killed_broker(start, mosquitto, pager, tmp
     wait_until(lambda: read_health(broker, operator)["status"] == "ok")
 
 
+@pytest.mark.slow
 def test_updates_between_the_steps_are_not_doubled_and_cause_no_all_clear(start, mosquitto, pager, tmp_path):
     alarms = []
 
@@ -163,12 +168,31 @@ def test_updates_between_the_steps_are_not_doubled_and_cause_no_all_clear(start,
         assert broker.stop() == 0
 
 
+def test_input_is_copied_with_the_keys_that_it_assigns_until_the_cut(tmp_path):
+    original, copy = (tmp_path / name / "inputs" / "a.db" for name in ("data", "backup"))
+    original.parent.mkdir(parents=True)
+    (tmp_path / "backup").mkdir()
+    InputConnectorStateFile(original).close()
+
+    def deliver(path):
+        with closing(InputConnectorStateFile(path)) as state:
+            return state.assign_idempotency_keys([InputMessage("rooms", b"1", None, delivery_id="rooms 1")])[0].text
+
+    copier = BrokerFileCopier(tmp_path / "data", None, complete=True)
+    copier.copy_first(tmp_path / "backup")
+    copier.copy_before_cut(tmp_path / "backup")
+    key = deliver(original)
+    copier.copy_after_cut(tmp_path / "backup")
+    assert (deliver(copy), copier.failures) == (key, [])
+
+
 # What a complete backup may lack, in addition to the segments and snapshots that a start does not need.
 NOT_NEEDED = ("lock", "history/lock", "keys/.lock", "owner.json", "epochs.json", "count.json", "journal/inference.json")
 STORE_FOLDERS = ("store", "store.json", "readers")
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
+@pytest.mark.slow
 def test_complete_backup_has_every_file_of_a_broker_with_all_features(start, mosquitto, pager, tmp_path, engine):
     data, out = tmp_path / "data", tmp_path / "backup"
     (tmp_path / "shapes.ttl").write_text("<urn:shape> a <http://www.w3.org/ns/shacl#NodeShape> .")
