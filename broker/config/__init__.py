@@ -18,6 +18,7 @@ from triplewire.broker.errors import ConfigError
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
 from .connectors import InputConfig, OutputConfig
+from .file_names import find_named_files
 from .history import HistoryConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
 from .map_background import MapConfig
@@ -96,6 +97,8 @@ def load(
 ) -> Config:
     """Read, merge and validate the settings from all sources. Each of `overrides` is `section.key=value`.
 
+    A file that a setting names is looked for in the working directory, and then beside `path`.
+
     If only some inputs, triggers or similar sections are invalid, `check_remainder` is called with the settings without
     them, so that its `ConfigError` is reported together with theirs.
 
@@ -113,26 +116,28 @@ def load(
     layers.extend(parse_setting_override(override) for override in overrides)
     table = merge_settings_sources(layers)
     try:
-        return _build_config(table)
+        return _build_config(table, path)
     except ConfigError as error:
-        raise _add_remaining_problems(error, table, check_remainder) from None
+        raise _add_remaining_problems(error, table, path, check_remainder) from None
 
 
-def _build_config(table: dict[str, Any]) -> Config:
+def _build_config(table: dict[str, Any], path: Path | None) -> Config:
     config = build_section(Config, table)
+    if path is not None:
+        config = find_named_files(config, path.absolute().parent)
     check_config(config)
     return config
 
 
 def _add_remaining_problems(
-    error: ConfigError, table: dict[str, Any], check_remainder: Callable[[Config], object] | None
+    error: ConfigError, table: dict[str, Any], path: Path | None, check_remainder: Callable[[Config], object] | None
 ) -> ConfigError:
     """Remove the invalid sections and check the rest, until that passes or has a problem that concerns all sections."""
     problems = ProblemCollector()
     problems.add(error)
     while remove_invalid_sections(table, error):
         try:
-            remainder = _build_config(table)
+            remainder = _build_config(table, path)
         except ConfigError as next_error:
             error = next_error
             problems.add(error)

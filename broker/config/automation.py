@@ -4,7 +4,9 @@ Their rules, updates and durations are checked where they are read.
 """
 
 from dataclasses import dataclass, field
+from typing import Annotated
 
+from .file_names import FileName, NamesFiles
 from .schema import PositiveInt
 
 
@@ -12,7 +14,7 @@ from .schema import PositiveInt
 class InferenceConfig:
     """Settings of inference. Without `rules`, nothing is inferred."""
 
-    rules: tuple[str, ...] = ()
+    rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
     graphs: tuple[str, ...] = ()
     max_triples: PositiveInt = 250_000
 
@@ -22,7 +24,7 @@ class TriggerConfig:
     """Settings of a trigger: an update that the broker applies whenever its WHERE clause has new solutions."""
 
     update: str = ""
-    jsap: str = ""
+    jsap: FileName = ""
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
     max_depth: PositiveInt = 100

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, POST, ConnectorKind, find_kind
+from .file_names import FileName
 
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
@@ -23,10 +24,10 @@ class ConnectorsConfig:
 class ServerLogin:
     """Credentials for another server: a secret file, the files for TLS, and the settings for Kafka's SASL."""
 
-    secret: str = ""
-    ca: str = ""
-    certificate: str = ""
-    certificate_key: str = ""
+    secret: FileName = ""
+    ca: FileName = ""
+    certificate: FileName = ""
+    certificate_key: FileName = ""
     sasl: str = "PLAIN"
     token_url: str = ""
     token_scope: str = ""
@@ -41,7 +42,7 @@ class ConnectorConfig(ServerLogin):
     """
 
     url: str = ""
-    jsap: str = ""
+    jsap: FileName = ""
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
     mqtt_version: str = "auto"

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import Annotated
 
+from .file_names import FileName
 from .schema import AT_LEAST_ONE, Port, PositiveInt, SettingConstraint, between, one_of, url_with_scheme
 
 _NODE_NAME_CONSTRAINT = SettingConstraint(
@@ -49,8 +50,8 @@ class RelayConfig:
     chain_idle_s: float = 600.0
     login: str = ""
     identity: str = ""
-    credentials: str = ""
-    ca: str = ""
+    credentials: FileName = ""
+    ca: FileName = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,5 +101,5 @@ class TrackerConfig:
     unregistered: Annotated[str, one_of("open", "refuse")] = "open"
     login: str = ""
     identity: str = ""
-    credentials: str = ""
-    ca: str = ""
+    credentials: FileName = ""
+    ca: FileName = ""

@@ -71,7 +71,7 @@ def _check_constraints(field_type: Any, value: Any, path: str) -> None:
     if isinstance(value, int | float) and value < 0:
         raise ConfigError(f"{path} must not be negative: {value}")
     for bound in getattr(field_type, "__metadata__", ()):
-        if not bound.is_satisfied(value):
+        if isinstance(bound, SettingConstraint) and not bound.is_satisfied(value):
             raise ConfigError(f"{path} must {bound.requirement_text}, not {value!r:.200}")
 
 

@@ -7,6 +7,7 @@ from triplewire.broker.namespaces import STANDARD_PREFIXES
 
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
+from .file_names import FileName
 from .history import HistoryConfig
 from .map_background import MapConfig
 from .overlay import RelayConfig, TrackerConfig
@@ -46,8 +47,8 @@ class WebSocketConfig:
 class TlsConfig:
     """Settings of the TLS ports, which open if a certificate is given. SIGHUP reloads the certificate."""
 
-    certificate: str = ""
-    key: str = ""
+    certificate: FileName = ""
+    key: FileName = ""
     host: str = "127.0.0.1"
     https_port: Port = 8443
     wss_port: Port = 9443
@@ -63,8 +64,8 @@ class SecurityConfig:
     open_to_network: bool = False
     tokens_without_tls: bool = False
     directory: str = ""
-    cluster_key: str = ""
-    permissions: str = ""
+    cluster_key: FileName = ""
+    permissions: FileName = ""
     issuer: str = ""
     audience: str = "triplewire"
     registration: Annotated[str, one_of("listed", "pattern", "open", "closed")] = "listed"
@@ -86,7 +87,7 @@ class SecurityConfig:
     provider: str = ""
     provider_kind: Annotated[str, one_of("", "external", "broker")] = ""
     provider_jwks: str = ""
-    provider_ca: str = ""
+    provider_ca: FileName = ""
     provider_audience: str = ""
     provider_algorithms: tuple[str, ...] = ("RS256", "ES256")
     provider_client_claim: str = ""
@@ -126,7 +127,7 @@ class StoreConfig:
     update_endpoint: str = ""
     endpoint_timeout_s: float = 30.0
     endpoint_connections: int = 16
-    endpoint_credentials: str = ""
+    endpoint_credentials: FileName = ""
     endpoint_default_graph: str = ""
     query_method: Annotated[str, one_of("GET", "POST", "URL_ENCODED_POST")] = "POST"
     update_method: Annotated[str, one_of("POST", "URL_ENCODED_POST")] = "POST"
@@ -169,8 +170,8 @@ class FollowConfig:
 
     url: str = ""
     identity: str = ""
-    credentials: str = ""
-    ca: str = ""
+    credentials: FileName = ""
+    ca: FileName = ""
     updates: Annotated[str, one_of("forward", "refuse")] = "forward"
     record_bytes: int = 1024 * 1024 * 1024
     waiting: PositiveInt = 256
@@ -309,7 +310,7 @@ class StreamConfig:
     level: Annotated[int, between(1, 9)] = 6  # zlib's compression level
     store_graph: str = ""
     query: str = ""
-    jsap: str = ""
+    jsap: FileName = ""
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
     default_graphs: tuple[str, ...] = ()
@@ -320,8 +321,8 @@ class StreamConfig:
     url: str = ""
     login: str = ""
     identity: str = ""
-    credentials: str = ""
-    ca: str = ""
+    credentials: FileName = ""
+    ca: FileName = ""
 
     @property
     def max_history_events(self) -> int:

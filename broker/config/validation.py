@@ -1,7 +1,9 @@
 """The settings of validation. The shapes are checked where they are read."""
 
 from dataclasses import dataclass
+from typing import Annotated
 
+from .file_names import NamesFiles
 from .schema import PositiveInt
 
 
@@ -9,7 +11,7 @@ from .schema import PositiveInt
 class ValidationConfig:
     """Settings of validation with SHACL. Without `shapes`, nothing is validated."""
 
-    shapes: tuple[str, ...] = ()
+    shapes: Annotated[tuple[str, ...], NamesFiles()] = ()
     graphs: tuple[str, ...] = ("default",)
     refuse: bool = False
     skip_unsupported: bool = False
