@@ -6,12 +6,12 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
 from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
+from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.update.validation import parse_absolute_iri
-from triplewire.spu.analysis.clock import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
 from .parts import SubjectInGraph
@@ -46,8 +46,8 @@ class ExpiryRule:
         if self.max_age_ns <= 0:
             raise InvalidSetting(
                 f"{path}.max_age",
-                f"{config.max_age!r:.80} is not a positive duration in days, hours, minutes and seconds; "
-                'write it like "P30D", "PT12H" or "PT5M", and a year as "P365D"',
+                f"{config.max_age!r:.80} is not a positive duration of a fixed length; "
+                'write it like "30d", "12h" or "P30D", and a year as "365d"',
             )
 
     def covers_graph(self, graph: GraphName) -> bool:

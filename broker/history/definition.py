@@ -6,11 +6,11 @@ import json
 from collections.abc import Callable
 
 from triplewire.broker.config import Config
+from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
-from triplewire.spu.analysis.clock import parse_duration_ns
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.network import DataflowLimits
 from triplewire.spu.dataflow.planner.queries import plan_query
@@ -106,8 +106,8 @@ class HistoryDefinition:
         if max_age_us <= 0:
             raise self._invalid(
                 "max_age",
-                f"{text!r:.80} is not a positive duration in days, hours, minutes and seconds; "
-                'write it like "P30D" or "PT12H", and a year as "P365D"',
+                f"{text!r:.80} is not a positive duration of a fixed length; "
+                'write it like "30d", "12h" or "P30D", and a year as "365d"',
             )
         return max_age_us
 

@@ -17,6 +17,7 @@ from typing import IO, Any, TypeVar
 
 import click
 
+from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.runtime.tasks import call_on_stop_signal
 from triplewire.broker.text_files import decode_text
 from triplewire.clients.client_credentials import ClientCredentials
@@ -30,13 +31,11 @@ C = TypeVar("C", bound="Callable[..., object]")
 
 DEFAULT_BROKER_URL = "http://localhost:8000"
 _SPARQL_FILE_NAME_PATTERN = re.compile(r"[\w./~-]+\.(?:rq|ru|sparql)")
-_DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
-_DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 _access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
 
 
 class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """Click type for durations such as `500ms`, `10s`, `5m`, `1h` and `2d`."""
+    """Click type for durations such as `500ms`, `10s`, `5m`, `2d` and `P2D`."""
 
     name = "duration"
 
@@ -44,11 +43,11 @@ class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from 
         """Parse a non-negative duration. A `timedelta` is returned unchanged."""
         if isinstance(value, timedelta):
             return value
-        match = _DURATION_PATTERN.fullmatch(str(value).strip())
-        if match is None:
-            self.fail(f"{value!r} is not a duration such as 500ms, 10s, 5m, 1h or 2d", param, ctx)
+        length_ns = parse_duration_ns(str(value))
+        if length_ns is None:
+            self.fail(f"{value!r} is not a duration such as 500ms, 10s, 5m, 1h, 2d or P2D", param, ctx)
         try:
-            return timedelta(**{_DURATION_UNITS[match[2]]: float(match[1])})
+            return timedelta(microseconds=length_ns // 1000)
         except OverflowError:
             self.fail(f"{value!r} is too long", param, ctx)
 

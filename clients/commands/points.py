@@ -12,6 +12,7 @@ from typing import IO, Any, cast
 import click
 from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_results
 
+from triplewire.broker.durations import Duration, parse_duration
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
@@ -43,7 +44,7 @@ def _parse_time(_: click.Context, __: click.Parameter, text: str | None) -> date
 
 
 def _parse_interval(context: click.Context, parameter: click.Parameter, text: str | None) -> timedelta | str | None:
-    if text is None or text.startswith("P") or text.endswith(("w", "y")):
+    if text is None or (parse_duration(text) or Duration()).months:
         return text
     return DurationParam().convert(text, parameter, context)
 

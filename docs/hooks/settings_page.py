@@ -37,7 +37,14 @@ is printed as it is.
 
 An unknown setting or an invalid value prevents startup.
 The sections that are marked *Reloads* [change in a running broker](../run/reload.md); the others need a restart.
-Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second."""
+Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second.
+
+A file that a setting names is looked for in the working directory, and then beside the settings file. A directory, such
+as `store.data`, is always relative to the working directory.
+
+A duration, such as `max_age`, is one number with the unit `ms`, `s`, `m` (minutes), `h`, `d` or `w`, as in `1.5h`, or
+is written in ISO 8601, as in `P30D`, `P1W` or `PT1H30M`. Options and URL parameters have the same spellings. Only a
+history's `every` takes months and years (`P1M`, `1y`), because they have no fixed length."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from triplewire.broker.durations import Duration, parse_duration
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.history.intervals import DAY_US, FIRST_MONDAY, FixedIntervals, Intervals, Months, PartsOfDays
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
@@ -15,7 +16,6 @@ from triplewire.broker.history.reading import MAX_ROWS, KeyTerm, PageStart, Sele
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.parameters import UrlParameters
-from triplewire.spu.analysis.clock import parse_duration_ns
 
 _CONFLICTS = (
     *product(["at"], ["from", "to", "last", "every"]),
@@ -26,10 +26,6 @@ _CONFLICTS = (
 )
 _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
 _TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
-_WEEKS_PATTERN = re.compile(r"P([0-9]+)W")
-_MONTHS_PATTERN = re.compile(r"P(?:([0-9]+)Y)?(?:([0-9]+)M)?")
-_SHORT_DURATION_PATTERN = re.compile(r"([0-9]+)(ms|[smhdwy])")
-_ISO_DURATIONS = {"s": "PT{}S", "m": "PT{}M", "h": "PT{}H", "d": "P{}D", "w": "P{}W", "y": "P{}Y"}
 # These change when a point is added to an earlier interval.
 _LOOKING_BACK_AGGREGATES = frozenset({"increase", "weighted_mean"})
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
@@ -184,11 +180,12 @@ def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | Non
     is_aligned = _parse_choice(parameters, "align", ["calendar"]) is not None
     if text is None:
         return None
-    duration = _convert_to_iso_duration(text) if len(text) <= _MAX_DURATION_CHARS else ""
-    if (match := _MONTHS_PATTERN.fullmatch(duration)) and (count := 12 * int(match[1] or 0) + int(match[2] or 0)):
-        return Months(count, zone)
-    length_us = (parse_duration_ns(duration) or 0) // 1000
-    if length_us < 1000:
+    duration = parse_duration(text) if len(text) <= _MAX_DURATION_CHARS else None
+    months, length_ns = duration or Duration()
+    if months and not length_ns:
+        return Months(months, zone)
+    length_us = length_ns // 1000
+    if months or length_us < 1000:
         raise _invalid("every", text, "a duration of at least 1 ms such as 15m or P1D, or whole months such as P1M")
     if not is_aligned:
         return FixedIntervals(length_us, zone)
@@ -197,15 +194,6 @@ def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | Non
     if length_us % DAY_US:
         raise _invalid("every", text, "whole days or less than a day with align=calendar")
     return FixedIntervals(length_us, zone, 0 if length_us % (7 * DAY_US) else FIRST_MONDAY)
-
-
-def _convert_to_iso_duration(text: str) -> str:
-    """Rewrite short forms such as 15m, and weeks, which xsd:duration lacks. Return any other text unchanged."""
-    if match := _SHORT_DURATION_PATTERN.fullmatch(text):
-        count, unit = int(match[1]), match[2]
-        text = f"PT{count // 1000}.{count % 1000:03}S" if unit == "ms" else _ISO_DURATIONS[unit].format(count)
-    weeks = _WEEKS_PATTERN.fullmatch(text)
-    return f"P{7 * int(weeks[1])}D" if weeks else text
 
 
 def _parse_page_start(token: str | None) -> PageStart | None:

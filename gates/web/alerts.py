@@ -13,9 +13,8 @@ from typing import Any
 import yaml
 from prometheus_client.core import Metric
 
-from .promql import LOOKBACK_S, Labels, PromqlExpression, TimeSeriesSamples, compile_promql
+from .promql import LOOKBACK_S, Labels, PromqlExpression, TimeSeriesSamples, compile_promql, parse_promql_duration_s
 
-_SECONDS_BY_DURATION_UNIT = {"s": 1, "m": 60, "h": 3600}
 _ANNOTATION_VARIABLE_PATTERN = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
 _DEFAULT_INSTANCE_LABEL = "this broker"
 
@@ -76,7 +75,7 @@ class AlertEvaluator:
             )
         duration = document.get("for", "0s")
         annotations = document["annotations"]
-        for_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
+        for_s = parse_promql_duration_s(duration)
         severity = document["labels"]["severity"]
         return AlertRule(
             name=document["alert"],

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Protocol, TypeAlias
 
+from triplewire.broker.durations import parse_duration_ns
+
 Labels: TypeAlias = frozenset[tuple[str, str]]
 InstantVector: TypeAlias = "dict[Labels, float]"
 TimeSeriesSamples: TypeAlias = "Sequence[tuple[float, float]]"
@@ -21,7 +23,6 @@ PromqlExpression: TypeAlias = "Callable[[SampleSource, float], InstantVector | f
 RangeSelector: TypeAlias = "Callable[[SampleSource, float], dict[Labels, list[tuple[float, float]]]]"
 
 LOOKBACK_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
-_SECONDS_BY_DURATION_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _LEXER_TOKEN_PATTERN = re.compile(r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])')
 _COMPARISON_OPERATORS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
 _ARITHMETIC_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul}
@@ -37,6 +38,14 @@ class SampleSource(Protocol):
 
 class UnsupportedPromqlError(ValueError):
     """Error for an expression that is invalid or outside the supported subset of PromQL."""
+
+
+def parse_promql_duration_s(text: str) -> float:
+    """Parse a duration such as `5m` into seconds, or raise `UnsupportedPromqlError`."""
+    length_ns = parse_duration_ns(text)
+    if length_ns is None:
+        raise UnsupportedPromqlError(f"expected a duration, found {text!r}")
+    return length_ns / 10**9
 
 
 def compile_promql(text: str) -> tuple[PromqlExpression, dict[str, float]]:
@@ -172,7 +181,7 @@ class _PromqlParser:
         name = self.consume()
         matchers = self._parse_label_matchers()
         self.consume("[")
-        span_s = self._parse_duration()
+        span_s = parse_promql_duration_s(self.consume())
         self.consume("]")
         return self._build_selector(name, matchers, span_s), span_s
 
@@ -181,15 +190,9 @@ class _PromqlParser:
         offset_s = 0.0
         if self.lookahead == "offset":
             self.consume()
-            offset_s = self._parse_duration()
+            offset_s = parse_promql_duration_s(self.consume())
             self.lookback_s_by_metric[name] = max(offset_s + LOOKBACK_S, self.lookback_s_by_metric[name])
         return lambda source, now: {labels: points[-1][1] for labels, points in select(source, now - offset_s).items()}
-
-    def _parse_duration(self) -> float:
-        duration = self.consume()
-        if not (duration[:1].isdigit() and duration[-1] in _SECONDS_BY_DURATION_UNIT):
-            raise UnsupportedPromqlError(f"expected a duration, found {duration!r}")
-        return float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
 
     def _build_selector(self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float) -> RangeSelector:
         self.lookback_s_by_metric[name] = max(span_s, self.lookback_s_by_metric.get(name, 0.0))

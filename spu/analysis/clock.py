@@ -12,11 +12,11 @@ represents the sum. Any other use of NOW() is unpredictable, and the query is ev
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from triplewire.broker.durations import parse_xsd_duration_ns
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
@@ -50,9 +50,6 @@ _CALENDAR_UNIT_BY_FUNCTION = {
 }
 # The period during which a prefix of a timestamp's string keeps its value, by the prefix's length.
 _CALENDAR_UNIT_BY_PREFIX_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
-_XSD_DURATION_PATTERN = re.compile(
-    r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,9})0*)?S)?)?", re.ASCII
-)
 _DURATION_DATATYPE_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
 
 
@@ -245,7 +242,9 @@ def _to_linear_time_expression(
         case Term(constant) if (
             constant.kind is TermKind.STRING and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
         ):
-            length = parse_duration_ns(constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'"))
+            length = parse_xsd_duration_ns(
+                constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'")
+            )
             return None if length is None else _LinearTimeExpression(offset_ns=length)
         case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
             total = _to_linear_time_expression(first, aliases)
@@ -256,14 +255,3 @@ def _to_linear_time_expression(
                 )
             return total
     return None
-
-
-def parse_duration_ns(text: str) -> int | None:
-    """Parse an xsd:duration into nanoseconds. Return None if it has months or years, or is finer than that."""
-    match = _XSD_DURATION_PATTERN.fullmatch(text)
-    if match is None or text[-1] in "PT":
-        return None
-    sign, days, hours, minutes, seconds, fraction = match.groups(default="0")
-    total_seconds = ((int(days) * 24 + int(hours)) * 60 + int(minutes)) * 60 + int(seconds)
-    length = total_seconds * 10**9 + int(f"{fraction:0<9}")
-    return -length if sign == "-" else length

@@ -18,6 +18,7 @@ COMMON_MODULES = (
     "broker.config",
     "broker.deletion_clock",
     "broker.derived_graphs",
+    "broker.durations",
     "broker.errors",
     "broker.lifecycle",
     "broker.model",
@@ -57,7 +58,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     # Checks an update before any message arrives, and passes terms to prepared updates
     "gates.connectors.conversion": ("broker.update", "gates.connectors.message", "jsap"),
-    "gates.history": ("broker.engine", "broker.history", "gates", "spu.analysis.clock"),
+    "gates.history": ("broker.engine", "broker.history", "gates"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (
         "broker.dataset",

@@ -216,7 +216,7 @@ def test_replaced_times_are_no_longer_watched():
 @pytest.mark.parametrize(
     ("name", "value"),
     [
-        *(("max_age", text) for text in ("30d", "P1M", "P1Y", "PT0S", "-P1D", "P", "")),
+        *(("max_age", text) for text in ("30", "1y", "P1M", "P1Y", "PT0S", "-P1D", "P", "")),
         *(("time_property", text) for text in ("resultTime", "sosa:resultTime", "<http://example.org/at>")),
         ("graphs", ["a graph"]),
     ],

@@ -1,4 +1,4 @@
-"""Parsing constant durations, and the rewriting of sums with them."""
+"""The rewriting of sums with constant durations."""
 
 from __future__ import annotations
 
@@ -7,27 +7,8 @@ from pyoxigraph import Store
 
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.spu.analysis.clock import parse_duration_ns
 
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
-
-
-@pytest.mark.parametrize(
-    ("text", "length"),
-    [
-        ("PT5M", 300 * 10**9),
-        ("-P1DT1H0.5S", -(90000 * 10**9 + 5 * 10**8)),
-        ("PT1.123456789S", 1_123_456_789),
-        ("P1M", None),
-        ("P1Y", None),
-        ("PT0.0000000001S", None),
-        ("P", None),
-        ("P1DT", None),
-        ("five", None),
-    ],
-)
-def test_duration_is_parsed_to_nanoseconds_unless_it_has_months(text, length):
-    assert parse_duration_ns(text) == length
 
 
 @pytest.mark.parametrize("kind", ["duration", "dayTimeDuration"])

@@ -8,6 +8,7 @@ import socket
 from pathlib import Path
 
 import pytest
+from support.value_histories import read_points, set_value
 
 from triplewire.broker.config import load
 from triplewire.broker.errors import ConfigError
@@ -273,3 +274,16 @@ def test_edit_changes_only_the_digests_of_its_section(*, file, old, new, local, 
     assert [name for name, digest in after.digests.items() if digest != before.digests[name]] == local.split()
     changed = [name for name, digest in after.shared_digests.items() if digest != before.shared_digests[name]]
     assert changed == shared.split()
+
+
+def test_settings_and_reads_of_a_history_accept_each_spelling_of_a_duration(reloadable, tmp_path):
+    texts = ["30d", "P1W", "1.5h", "P30D"]
+    history = {"query": "SELECT * { ?s :value ?n }", "key": "s", "value": "n"}
+    broker = reloadable(
+        *("--data", tmp_path / "data"),
+        history={f"h{n}": history | {"max_age": text} for n, text in enumerate(texts)},
+        retention={f"r{n}": {"time_property": f":at{n}", "max_age": text} for n, text in enumerate(texts)},
+    )
+    set_value(broker, "a", 1)
+    for text in texts:
+        assert len(read_points(broker, "h0", every=text)) == 1
