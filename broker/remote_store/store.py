@@ -100,24 +100,28 @@ class EndpointStore:
         self, config: StoreConfig, sparql_config: SparqlConfig, limits: LimitsConfig, max_wait_s: float | None = None
     ) -> None:
         self._config = config
-        self._sparql_config = sparql_config
         self._limits = limits
         self._max_wait_s = max_wait_s
-        # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
-        self._prologue = f"BASE <{sparql_config.base_iri}> {format_prefix_declarations(sparql_config.prefixes)} "
         self.store_lock = FairLock()
         self.requires_sync_before_response = False
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)
-        self._change_predictor = ChangePredictor(
-            sparql_config.prefixes, sparql_config.base_iri, is_default_graph_separate=config.endpoint_separate_graphs
-        )
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
         self._writer = EndpointWriter(max_writes, max_wait_s, self._remember_failed_write)
         # What failed updates may have changed all the same, or None if that is unknown.
         self._possible_failed_write_changes: PossibleDatasetChanges | None = NO_CHANGES
         self._find_affected_queries: Callable[[PossibleDatasetChanges], Sized] | None = None
         self._has_stable_blank_node_labels: bool | None = None
+        self.set_sparql_config(sparql_config)
+
+    def set_sparql_config(self, config: SparqlConfig) -> None:
+        """Send further queries and updates with the base IRI and the prefixes of these settings."""
+        self.sparql_config = config
+        # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
+        self._prologue = f"BASE <{config.base_iri}> {format_prefix_declarations(config.prefixes)} "
+        self._change_predictor = ChangePredictor(
+            config.prefixes, config.base_iri, is_default_graph_separate=self._config.endpoint_separate_graphs
+        )
 
     @property
     def last_error(self) -> str:
@@ -224,7 +228,7 @@ class EndpointStore:
         dataset_parameters += [
             ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
         ]
-        text = restrict_remote_access(update.sparql, self._sparql_config)
+        text = restrict_remote_access(update.sparql, self.sparql_config)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
         dataset_parameters = dataset_parameters or self._default_dataset_parameters(text)
@@ -391,7 +395,7 @@ class EndpointStore:
             raise _make_graph_rights_error()
         dataset_parameters = [("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs]
         dataset_parameters += [("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs]
-        text = restrict_remote_access(query.sparql, self._sparql_config)
+        text = restrict_remote_access(query.sparql, self.sparql_config)
         return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
     def _default_dataset_parameters(self, text: str) -> list[tuple[str, str]]:

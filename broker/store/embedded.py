@@ -113,14 +113,18 @@ class EmbeddedStore:
         self.derivers: dict[DerivedKind, GraphDeriver] = {}  # those two, by what they derive
         self._pause = None if query_evaluator is None else query_evaluator.release_store_lock_briefly
         self.now_ns = 0
-        self._sparql_config = sparql_config
         self._limits = limits
-        self._default_prologue = Prologue.get_cached(sparql_config.base_iri, sparql_config.prefixes)
-        self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
-        self._prepared_queries = PreparedQueryCache(sparql_config)
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
+        self.set_sparql_config(sparql_config)
+
+    def set_sparql_config(self, config: SparqlConfig) -> None:
+        """Read further queries and updates with these settings, and drop what was cached for the earlier ones."""
+        self.sparql_config = config
+        self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
+        self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
+        self._prepared_queries = PreparedQueryCache(config)
         *self._fast_update_planners, self._general_update_planner = build_update_planners(
-            sparql_config, limits, query_evaluator
+            config, self._limits, self.query_evaluator
         )
 
     @property
@@ -374,7 +378,7 @@ class EmbeddedStore:
             and write.rights.may_read(write.graph)
             and not self._contains_named_graph(write.graph)
         )
-        delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, self._pause)
+        delta = compute_graph_write_delta(self.view_asserted_quads(), write, self.sparql_config.base_iri, self._pause)
         delta = self._add_consequences(delta, write.rights)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
@@ -508,7 +512,7 @@ class EmbeddedStore:
 
     def _validate_query(self, query: Query) -> ValidatedQuery:
         """Validate a query and translate it for Oxigraph. Raise `RequestError` if it is rejected."""
-        config = self._sparql_config
+        config = self.sparql_config
         check_query_limits(query.sparql, self._limits)
         reject_jena_extensions(query.sparql)
         requested = self._find_requested_graphs(query)
@@ -538,7 +542,7 @@ class EmbeddedStore:
         requested = (query.default_graphs, query.named_graphs)
         if not any(requested) and (
             query.readable_graphs is not None
-            or self._sparql_config.union_default_graph
+            or self.sparql_config.union_default_graph
             or query.sparql.upper().count("FROM") > 1
         ):
             requested = read_dataset_clauses(query.sparql, self._default_prologue)
@@ -555,7 +559,7 @@ class EmbeddedStore:
         """Return the default and named graphs that a query may see, or two Nones if Oxigraph may choose them."""
         if query.readable_graphs is not None:
             default, named = resolve_readable_dataset(
-                query.readable_graphs, requested, (), union=self._sparql_config.union_default_graph
+                query.readable_graphs, requested, (), union=self.sparql_config.union_default_graph
             )
         elif any(requested):
             default, named = map(tuple, requested)

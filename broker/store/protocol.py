@@ -7,6 +7,7 @@ from typing import Any, Protocol, TypeAlias
 
 import pyoxigraph
 
+from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import (
     Bindings,
     GraphStoreWrite,
@@ -105,6 +106,10 @@ class Store(Protocol):
     """The database that holds the dataset, as the core and the reader threads use it."""
 
     now_ns: int  # the value of NOW() for `evaluate`, in nanoseconds since 1970; 0 means the system clock
+    sparql_config: SparqlConfig
+
+    def set_sparql_config(self, config: SparqlConfig) -> None:
+        """Replace `sparql_config`, on the core thread. Each subscription's query must keep its meaning."""
 
     @property
     def match_quads(self) -> QuadMatcher:
