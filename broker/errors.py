@@ -258,6 +258,16 @@ class UnknownSubscription(RequestError):
     status = 500  # As in SEPA. Its Java client would take a 404 for a timeout, and retry.
 
 
+class SubscribeCancelled(RequestError):
+    """The client has cancelled its subscribe request before the initial results were ready."""
+
+    code = "cancelled"
+    status = 499  # as nginx logs a request that its client has given up
+
+    def __init__(self, description: str = "the client has cancelled the request") -> None:
+        super().__init__(description)
+
+
 class Overloaded(BrokerError):
     """The request is valid, but the broker cannot handle it now. `retry_after_s` is sent as Retry-After."""
 
@@ -387,11 +397,18 @@ class UpdateAlreadyApplied(Exception):
     They are those of `model.UpdateResult`.
     """
 
-    def __init__(self, journal_sequence_number: int | None, was_graph_created: bool, created_graph_iri: str) -> None:
+    def __init__(
+        self,
+        journal_sequence_number: int | None,
+        was_graph_created: bool,
+        created_graph_iri: str,
+        quad_counts: tuple[int, int] | None = None,
+    ) -> None:
         super().__init__()
         self.journal_sequence_number = journal_sequence_number
         self.was_graph_created = was_graph_created
         self.created_graph_iri = created_graph_iri
+        self.quad_counts = quad_counts
 
 
 class RemoteWritePending(Exception):

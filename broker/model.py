@@ -56,13 +56,15 @@ class Query:
     """A query operation (SPARQL 1.1 Protocol, 2.1).
 
     If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
-    query sees only the part of that dataset that is in `readable_graphs`; None means all graphs.
+    query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
+    added sort columns to the query, `original_sparql` is the client's text.
     """
 
     sparql: str
     default_graphs: tuple[str, ...] = ()
     named_graphs: tuple[str, ...] = ()
     readable_graphs: GraphSet = None
+    original_sparql: str = field(default="", compare=False, repr=False)
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -140,12 +142,19 @@ class GraphStoreWrite:
     precondition: GraphPrecondition | None = None
 
 
+class QuadCounts(NamedTuple):
+    """The numbers of quads that an update has added and removed, in the graphs that its sender may read."""
+
+    added: int
+    removed: int
+
+
 class IdempotencyReceipt(NamedTuple):
     """The record of an applied request that had an idempotency key.
 
     An empty `request_digest` matches any request. `journal_sequence_number` is the number of the journal record, and
     `has_changed_dataset` whether the request changed the dataset. `was_graph_created` says that a Graph Store write
-    created a graph, and `created_graph_iri` names that graph.
+    created a graph, and `created_graph_iri` names that graph. Only the receipt of an update has `quad_counts`.
     """
 
     sender_client_id: str
@@ -156,6 +165,7 @@ class IdempotencyReceipt(NamedTuple):
     has_changed_dataset: bool = True
     was_graph_created: bool = False
     created_graph_iri: str = ""
+    quad_counts: QuadCounts | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +187,8 @@ class SubscribeRequest:
     A `resumable` subscription outlives its connection for a while. `resume_point` names an earlier subscription to
     continue. If authentication is on, that subscription must belong to the same `client_id`, which is an OAuth client
     ID. The event loop calls `on_start` with the spuid when it has queued the first notification, before that is sent.
+    With `reports_lag`, the subscriber also gets `SubscriptionsBehind`. Any thread may call `is_abandoned`, which
+    returns whether the client has asked to cancel the request.
     """
 
     query: Query
@@ -186,6 +198,18 @@ class SubscribeRequest:
     resume_point: SubscriptionResumePoint | None = None
     client_id: str = ""
     on_start: Callable[[str], None] | None = field(default=None, compare=False, repr=False)
+    reports_lag: bool = False
+    is_abandoned: Callable[[], bool] | None = field(default=None, repr=False)
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether the request should fail instead of being evaluated. One that replaces a subscription must finish."""
+        return self.is_abandoned is not None and self.resume_point is None and self.is_abandoned()
+
+
+@dataclass(frozen=True, slots=True)
+class SubscribesAbandoned:
+    """A notice to the core that some of the subscribe requests which wait for their initial results are cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +288,7 @@ CoreRequest: TypeAlias = (
     Update
     | GraphStoreWrite
     | SubscribeRequest
+    | SubscribesAbandoned
     | UnsubscribeRequest
     | SubscriberLeft
     | JournalReplayRequest
@@ -392,6 +417,15 @@ class QuadDelta:
             self.created_graphs | self.implicitly_created_graphs,
         )
 
+    def count_quads(self, readable_graphs: GraphSet) -> QuadCounts:
+        """Count the inserted and the deleted quads in `readable_graphs`. None means all graphs."""
+        if readable_graphs is None:
+            return QuadCounts(len(self.inserted), len(self.deleted))
+        return QuadCounts._make(
+            sum(graph_name_for_rights(quad.graph_name) in readable_graphs for quad in quads)
+            for quads in (self.inserted, self.deleted)
+        )
+
     def restricted_to_graphs(self, readable_graphs: GraphSet) -> QuadDelta:
         """Return only the changes to the graphs in `readable_graphs`. None means all graphs."""
         if readable_graphs is None:
@@ -474,6 +508,13 @@ class SubscriptionResumed:
 
 
 @dataclass(frozen=True, slots=True)
+class SubscriptionsBehind:
+    """A notice of all subscriptions of a subscriber whose results wait for a background evaluation."""
+
+    spuids: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class Unsubscribed:
     """The confirmation that a subscription has ended at the client's request."""
 
@@ -505,7 +546,7 @@ class Failure:
 
 SubscriberMessage: TypeAlias = Notification | Unsubscribed | Failure
 # The messages that the core produces. The send queue turns a SubscriptionResumed into a Notification.
-CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed
+CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed | SubscriptionsBehind
 
 
 @dataclass(slots=True)
@@ -514,9 +555,10 @@ class UpdateResult:
 
     `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number
     of the journal record, or None without a journal. With `was_already_applied`, an earlier request with the same
-    idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request, and
-    `created_graph_iri` is the graph that it created. For a request of a load, `expired_time_count` is the number of
-    inserted times that are too old for a retention policy, in the graphs that the sender may read.
+    idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request,
+    `created_graph_iri` is the graph that it created, and `earlier_quad_counts` says what it changed, if that is known.
+    For a request of a load, `expired_time_count` is the number of inserted times that are too old for a retention
+    policy, in the graphs that the sender may read.
     """
 
     notification_count: Final[int] = 0
@@ -526,6 +568,7 @@ class UpdateResult:
     was_already_applied: Final[bool] = False
     created_graph_iri: Final[str] = ""
     expired_time_count: Final[int] = 0
+    earlier_quad_counts: Final[QuadCounts | None] = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

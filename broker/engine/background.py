@@ -25,7 +25,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 
-from triplewire.broker.errors import BrokerError, CannotRunOnCore, ShuttingDown, TooManyRequests
+from triplewire.broker.errors import BrokerError, CannotRunOnCore, ShuttingDown, SubscribeCancelled, TooManyRequests
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
@@ -150,12 +150,28 @@ class BackgroundQueryCoordinator:
 
     def list_waiting_subscribers(self) -> set[SubscriberId]:
         """Return the subscribers of the subscriptions for which an evaluation is queued or running."""
+        return {subscription.subscriber for subscription in self._list_waiting_subscriptions()}
+
+    def list_outdated_subscriptions(self) -> list[Subscription]:
+        """Return the subscriptions that have received results, and wait for an evaluation to make them current."""
+        return [
+            subscription
+            for subscription in self._list_waiting_subscriptions()
+            if subscription.spuid not in self._pending_subscribe_requests
+        ]
+
+    @property
+    def pending_evaluation_count(self) -> int:
+        """The number of evaluations that are queued or running."""
+        return len(self._evaluation_backlog) + len(self._result_handlers_by_task)
+
+    def _list_waiting_subscriptions(self) -> list[Subscription]:
         groups = [entry for entry in self._evaluation_backlog if isinstance(entry, BackgroundQueryGroup)]
         groups += [group for task in self._full_evaluation_tasks for group in task.query_groups]
         subscriptions = [subscription for group in groups for subscription in group.subscriptions]
         for task in self._initial_results_tasks:
             subscriptions += task.waiting_subscriptions
-        return {subscription.subscriber for subscription in subscriptions}
+        return subscriptions
 
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
@@ -197,6 +213,19 @@ class BackgroundQueryCoordinator:
             if isinstance(entry, SubscribeRequest) and entry.subscriber == subscriber:
                 self._evaluation_backlog.remove(entry)
                 self._subscribe_responses.append((entry, _connection_closed_error()))
+        self.cancel_unneeded_tasks()
+
+    def drop_cancelled_subscribes(self) -> None:
+        """Fail the subscribe requests that their clients have cancelled, and stop what only they needed."""
+        for entry in list(self._evaluation_backlog):
+            if isinstance(entry, SubscribeRequest) and entry.is_cancelled:
+                self._evaluation_backlog.remove(entry)
+                self._subscribe_responses.append((entry, SubscribeCancelled()))
+        for spuid, request in list(self._pending_subscribe_requests.items()):
+            if request.is_cancelled:
+                self._respond_to_subscribe(spuid, SubscribeCancelled())
+                self._sent_results_by_subscription.pop(spuid, None)
+                self._subscriptions.end_if_exists(spuid)
         self.cancel_unneeded_tasks()
 
     def cancel_unneeded_tasks(self) -> None:

@@ -32,6 +32,7 @@ from triplewire.broker.errors import (
     EngineError,
     RemoteWritePending,
     RequestTooLarge,
+    SubscribeCancelled,
     SubscriptionEvaluationFailed,
     TooManyRowsForCore,
     UpdateAlreadyApplied,
@@ -51,11 +52,13 @@ from triplewire.broker.model import (
     OffloadedTaskDone,
     OffloadedWork,
     PossibleDatasetChanges,
+    QuadCounts,
     QuadDelta,
     Query,
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    SubscribesAbandoned,
     Subscription,
     SubscriptionResumed,
     Unsubscribed,
@@ -73,6 +76,7 @@ from triplewire.spu.units.unit import EvaluationStrategy, StateUnavailable
 
 from .background import BackgroundQueryCoordinator
 from .inline import InlineUpdatePolicy
+from .lag_reporter import LagReporter
 from .query_group import QueryGroup, ResultChangesWithSubscriptions
 from .result_cache import InconsistentCachedResults
 from .subscriptions import SubscriptionRegistry
@@ -134,6 +138,7 @@ class Core:
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
         self.clock = self._query_deadline_schedule.clock
         self._background = background
+        self._lag_reporter = LagReporter()
         self._write_checks: list[Callable[[QuadDelta, _ClientWrite], None]] = []
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
         # How to finish each slow write, by its future.
@@ -206,10 +211,14 @@ class Core:
         return self._attach_background_output(outcome)
 
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
-        results = None if self._background is None else self._background.collect_messages_and_tasks()
+        if self._background is None:
+            return outcome
+        results = self._background.collect_messages_and_tasks()
+        if self._lag_reporter.subscribers:
+            results = self._lag_reporter.add_reports(results, self._background)
         return outcome if results is None else replace(outcome, follow_up=results)
 
-    def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:
+    def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:  # noqa: C901 - one case for each request
         match request:
             case Update():
                 return self._write_and_notify(partial(self._apply_update, request), request)
@@ -222,6 +231,8 @@ class Core:
                 return CoreRequestOutcome(UpdateResult(0, False, QuadDelta(frozenset(), frozenset()), sequence))
             case SubscribeRequest():
                 return self._subscribe(request)
+            case SubscribesAbandoned():
+                return self._drop_cancelled_subscribes()
             case UnsubscribeRequest():
                 return self._unsubscribe(request)
             case SubscriberLeft():
@@ -237,6 +248,7 @@ class Core:
             return self._write_and_notify(self._pending_remote_writes.pop(task))
         assert self._background is not None, "only background evaluation creates tasks"
         self._background.finish_task(task)
+        self._lag_reporter.invalidate()
         return CoreRequestOutcome()
 
     # --- writes -------------------------------------------------------------------------------------------------
@@ -273,6 +285,7 @@ class Core:
                     sequence,
                     was_already_applied=True,
                     created_graph_iri=receipt.created_graph_iri,
+                    earlier_quad_counts=None if receipt.quad_counts is None else QuadCounts(*receipt.quad_counts),
                 )
             )
         delta = prepared.quad_delta
@@ -442,6 +455,10 @@ class Core:
 
     def _subscribe(self, request: SubscribeRequest) -> CoreRequestOutcome:
         """Start or resume a subscription. The outcome has no message if the initial results will come later."""
+        if request.is_cancelled:
+            raise SubscribeCancelled
+        if request.reports_lag:
+            self._lag_reporter.subscribers.add(request.subscriber)
         resume = request.resume_point
         self._subscriptions.check_capacity(request.subscriber, resume.spuid if resume is not None else None)
         if (
@@ -449,6 +466,7 @@ class Core:
             and resume.last_sequence_number is not None
             and self._subscriptions.transfer_to_new_connection(request)
         ):
+            self._lag_reporter.invalidate()
             resumed = SubscriptionResumed(resume.spuid, request.alias, resume.last_sequence_number)
             return CoreRequestOutcome(subscriber_messages=((request.subscriber, resumed),))
         started = self._try_start_subscription(request)
@@ -511,6 +529,11 @@ class Core:
         except CannotRunOnCore:
             return None
 
+    def _drop_cancelled_subscribes(self) -> CoreRequestOutcome:
+        if self._background is not None:
+            self._background.drop_cancelled_subscribes()
+        return CoreRequestOutcome()
+
     def _unsubscribe(self, request: UnsubscribeRequest) -> CoreRequestOutcome:
         self._subscriptions.unsubscribe(request.spuid, request.subscriber)
         if self._background is not None:
@@ -519,6 +542,7 @@ class Core:
 
     def _remove_subscriber(self, request: SubscriberLeft) -> CoreRequestOutcome:
         self._subscriptions.remove_subscriber(request.subscriber, request.resumable_subscription_ids)
+        self._lag_reporter.subscribers.discard(request.subscriber)
         if self._background is not None:
             self._background.remove_subscriber(request.subscriber)
         return CoreRequestOutcome()

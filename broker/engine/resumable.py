@@ -31,6 +31,9 @@ class SendQueue(Protocol):
     def start_resumable(self, response: Notification) -> None:
         """Queue the response that starts or resumes a resumable subscription."""
 
+    def report_behind(self, spuids: frozenset[str]) -> None:
+        """Tell a client that has asked for it which of its subscriptions now wait for a background evaluation."""
+
     def flush(self) -> None:
         """Send the queued messages now if that needs no waiting. Otherwise they are sent later."""
 

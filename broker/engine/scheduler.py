@@ -40,6 +40,7 @@ from triplewire.broker.model import (
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    SubscribesAbandoned,
     SubscriptionResumePoint,
     Update,
     UpdateResult,
@@ -192,6 +193,10 @@ class Scheduler:
         else:
             self.lost_connections.remove_subscriber(subscriber)
         self._write_queue.enqueue(SubscriberLeft(subscriber, resumable_spuids))
+
+    def drop_cancelled_subscribes(self) -> None:
+        """Let the core stop evaluating the subscribe requests that are now cancelled, even if the queue is full."""
+        self._write_queue.enqueue(SubscribesAbandoned())
 
     def _end_expired_subscriber(self, subscriber: SubscriberId) -> None:
         self._write_queue.enqueue(SubscriberLeft(subscriber))

@@ -12,6 +12,7 @@ from triplewire.broker.model import (
     SubscribeRequest,
     SubscriberId,
     SubscriptionResumed,
+    SubscriptionsBehind,
 )
 from triplewire.broker.telemetry.tracing import Trace
 
@@ -70,12 +71,17 @@ class SendQueueRegistry:
         send_queue = self._queues_by_subscriber.get(subscriber)
         if send_queue is None:
             send_queue = self.lost_connections.get_send_queue(subscriber)
-        if send_queue is None or isinstance(message, SubscriptionResumed):
+        if send_queue is None:
             return
         try:
-            send_queue.put(message)
-            if not isinstance(message, Notification) and message.spuid is not None:
-                self.lost_connections.remove_subscription(message.spuid)
+            if isinstance(message, Notification):
+                send_queue.put(message)
+            elif isinstance(message, SubscriptionsBehind):
+                send_queue.report_behind(message.spuids)
+            elif not isinstance(message, SubscriptionResumed):
+                send_queue.put(message)
+                if message.spuid is not None:
+                    self.lost_connections.remove_subscription(message.spuid)
         except Exception:
             log.exception("cannot queue a message for subscriber %d", subscriber)
 

@@ -428,7 +428,7 @@ class SubscriptionRegistry:
         )
         return [
             {
-                "query": query.sparql,
+                "query": query.original_sparql or query.sparql,
                 "followed": self._describe_evaluation_strategy(group),
                 "cases": len(group.subscriptions_by_instance),
             }

@@ -6,6 +6,9 @@ journal retains those records. A directory in which no request ever had a key ha
 
 The checkpoint has one JSON value per line: `{"record": SEQUENCE}`, then arrays of receipts. In a checkpoint of an
 earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and no lines follow.
+
+The last stored field of a receipt is the graph that a Graph Store write created, or an update's counts of quads as
+`ADDED-REMOVED`. Earlier versions ignore that field for an update, so they can share a journal with this one.
 """
 
 from __future__ import annotations
@@ -16,13 +19,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from triplewire.broker.model import IdempotencyReceipt
+from triplewire.broker.model import IdempotencyReceipt, QuadCounts
 from triplewire.broker.runtime.files import write_atomically
 
 from .record import RECEIPT_CLIENT_SEPARATOR, split_receipt_and_client
 
 RECEIPT_CHECKPOINT_FILE_NAME = "repeats.json"
 NUMBERED_IDEMPOTENCY_KEY_REGEX = re.compile(r"([A-Za-z0-9_.~-]{1,64}):([0-9]{1,18})")
+_QUAD_COUNTS_REGEX = re.compile(r"([0-9]{1,18})-([0-9]{1,18})")
 _RECEIPTS_PER_JSON_LINE = 1000  # one call of the JSON codec holds the GIL
 
 
@@ -36,7 +40,7 @@ def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
         sender, key = quote(sender, safe=""), quote(key, safe="")
     details = (
         f"{receipt.request_digest},{receipt.has_changed_dataset:d},{receipt.was_graph_created:d},"
-        f"{quote(receipt.created_graph_iri, safe='')}"
+        f"{quote(_encode_last_field(receipt), safe='')}"
     )
     return (
         f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}" if sender else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
@@ -53,7 +57,7 @@ def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> Idem
     if not is_numbered:
         sender, key = unquote(sender), unquote(key)
     fingerprint, changed, created, graph = details.split(",", 3)
-    return IdempotencyReceipt(
+    receipt = IdempotencyReceipt(
         sender_client_id=sender,
         key=key,
         request_digest=fingerprint,
@@ -63,6 +67,19 @@ def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> Idem
         was_graph_created=created == "1",
         created_graph_iri=unquote(graph),
     )
+    return _decode_last_field(receipt)
+
+
+def _encode_last_field(receipt: IdempotencyReceipt) -> str:
+    counts = receipt.quad_counts
+    return receipt.created_graph_iri if counts is None else f"{counts.added}-{counts.removed}"
+
+
+def _decode_last_field(receipt: IdempotencyReceipt) -> IdempotencyReceipt:
+    counts = _QUAD_COUNTS_REGEX.fullmatch(receipt.created_graph_iri)
+    if counts is None:
+        return receipt
+    return receipt._replace(created_graph_iri="", quad_counts=QuadCounts(int(counts[1]), int(counts[2])))
 
 
 def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[IdempotencyReceipt]:
@@ -77,7 +94,9 @@ def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[Idempotency
 def encode_receipts(receipts: Sequence[IdempotencyReceipt]) -> Iterator[bytes]:
     """Encode the idempotency keys and outcomes of requests as lines of JSON, without line ends."""
     for start in range(0, len(receipts), _RECEIPTS_PER_JSON_LINE):
-        yield json.dumps(receipts[start : start + _RECEIPTS_PER_JSON_LINE], separators=(",", ":")).encode()
+        part = receipts[start : start + _RECEIPTS_PER_JSON_LINE]
+        rows = [(*receipt[:-2], _encode_last_field(receipt)) for receipt in part]
+        yield json.dumps(rows, separators=(",", ":")).encode()
 
 
 def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
@@ -86,7 +105,7 @@ def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
     Raises:
         ValueError, TypeError: The line does not hold receipts.
     """
-    return [IdempotencyReceipt(*fields) for fields in json.loads(line)]
+    return [_decode_last_field(IdempotencyReceipt(*fields)) for fields in json.loads(line)]
 
 
 def write_receipt_checkpoint(directory: Path, sequence: int, receipts: Sequence[IdempotencyReceipt]) -> None:

@@ -36,7 +36,7 @@ from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent
 from triplewire.broker.wire.results import decode_named_terms
 from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER
-from triplewire.gates.sparql.idempotency import build_forwarding_headers
+from triplewire.gates.sparql.idempotency import build_forwarding_headers, read_earlier_quad_counts
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from . import history_edits, restricted_writes
@@ -135,6 +135,13 @@ class UpdateForwarder:
         if isinstance(request, HistoryEditRequest):
             return await self._forward_history_edit(request)
         assert isinstance(request, Update | GraphStoreWrite)
+        return await self._forward_write(request, bulk=bulk)
+
+    async def catch_up(self) -> None:
+        """Wait until the leader's changes so far have reached this broker. The errors are those of `submit`."""
+        await self._forward_write(Update("INSERT DATA {}"), bulk=False)
+
+    async def _forward_write(self, request: Update | GraphStoreWrite, *, bulk: bool) -> UpdateResult:
         headers = build_traceparent_headers() | build_forwarding_headers(request) | {LAST_SEQUENCE_HEADER: "?1"}
         if bulk:
             headers["Priority"] = "u=6"
@@ -157,6 +164,7 @@ class UpdateForwarder:
                 empty_delta,
                 was_already_applied=True,
                 created_graph_iri=response.headers.get("Location", ""),
+                earlier_quad_counts=read_earlier_quad_counts(response.headers),
             )
         if sequence is None and last_sequence is not None:  # only a write that changes nothing has no record
             return UpdateResult(0, created, empty_delta)

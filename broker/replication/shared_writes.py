@@ -82,6 +82,10 @@ class ElectedWriterRouter:
         finally:
             self._idle_key_generators.append(keys)
 
+    async def catch_up(self) -> None:
+        """Wait until the writer's changes so far have reached this broker. The errors are those of `call_writer`."""
+        await self.call_writer(lambda _: self._scheduler.call_on_core(), UpdateForwarder.catch_up)
+
     async def _submit_with_key(self, request: CoreRequest, *, bulk: bool) -> UpdateResult | None:
         result = await self.call_writer(
             lambda _: self._scheduler.submit(request, bulk=bulk),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import astuple
@@ -26,6 +27,7 @@ from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.sparql.sort_columns import SortColumnRewriter
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.preconditions import check_precondition
 from triplewire.broker.wire.reload import RELOAD_URL_PATH
@@ -49,6 +51,7 @@ from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.gates.websocket.gate import WebSocketGate
+from triplewire.gates.websocket.sync import ReplicationBarrier
 
 from .access.access_control import AccessControl
 from .explain.query_explainer import QueryExplainer
@@ -166,6 +169,8 @@ class Broker:
         self.writer_role = WriterRole(is_writer=not config.follow.url)
         if isinstance(store, EmbeddedStore):
             self._set_up_replication(store)
+        self.position = secrets.token_hex(8)  # names this run of this broker in the receipts of updates
+        self.barrier = ReplicationBarrier(self.position, self.update_forwarder.catch_up) if self.follower else None
         self.streams = BrokerEventStreams(
             config,
             self.scheduler,
@@ -272,6 +277,8 @@ class Broker:
             renewal_grace_s=config.security.renew_s,
             authentication_timeout_s=config.security.unauthenticated_timeout_s,
             connections=self.operations_monitor.subscriber_connections,
+            sort_columns=SortColumnRewriter(lambda: self.config),
+            barrier=self.barrier,
             cookie_policy=create_cookie_policy(config),
         )
 
@@ -283,7 +290,7 @@ class Broker:
         router = Router(config.http, config.limits, authority, LazyApplication(self._create_web_application))
         self._add_history_route(router)
         router.add_route(paths.query, query.QueryGate(self.scheduler, config.limits), query.METHODS, None)
-        update_gate = self._wrap_with_tracing(update.UpdateGate(self.write_executor))
+        update_gate = self._wrap_with_tracing(update.UpdateGate(self.write_executor, self.position))
         router.add_route(paths.update, update_gate, update.METHODS, None)
         websocket_gate = WebSocketGate(
             self.scheduler,
@@ -293,6 +300,8 @@ class Broker:
             quotas=self.quotas,
             renewal_grace_s=config.security.renew_s,
             connections=self.operations_monitor.subscriber_connections,
+            sort_columns=SortColumnRewriter(lambda: self.config),
+            barrier=self.barrier,
         )
         return HostedGates(router, websocket_gate.serve_asgi, config.limits)
 
@@ -317,7 +326,7 @@ class Broker:
             quotas=self.quotas,
         )
         query_gate = query.QueryGate(self.scheduler, config.limits)
-        update_gate = update.UpdateGate(self.write_executor)
+        update_gate = update.UpdateGate(self.write_executor, self.position)
         union_default_graph = config.sparql.union_default_graph
         graph_store_gate = graph_store.GraphStoreGate(
             self.scheduler,

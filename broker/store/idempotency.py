@@ -92,6 +92,7 @@ class IdempotencyTracker:
                 receipt.journal_sequence_number if receipt.has_changed_dataset else None,
                 receipt.was_graph_created,
                 receipt.created_graph_iri,
+                receipt.quad_counts,
             )
 
     def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:
@@ -125,6 +126,7 @@ class IdempotencyTracker:
             has_changed_dataset=bool(delta),
             was_graph_created=created_graph is not None,
             created_graph_iri=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
+            quad_counts=delta.count_quads(request.rights.readable_graphs) if isinstance(request, Update) else None,
         )
         if dataset.persistent_storage is None and dataset.shared_journal_queue is None:
             if delta:

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
+from itertools import chain, repeat, starmap
 from json.encoder import encode_basestring
 from reprlib import repr as shortened
 from typing import Any
@@ -18,6 +19,8 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row, Term
 from triplewire.broker.namespaces import XSD_STRING
+
+from .sort_keys import SortColumn, encode_sort_key, find_sort_columns
 
 _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 
@@ -140,22 +143,36 @@ def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
 def encode_added_and_removed_rows(delta: BindingsDelta) -> bytes:
     """Encode a change of query results as the JSON members `addedResults` and `removedResults` of a notification.
 
-    The result is cached on `delta`.
+    Sort columns become the members `addedKeys` and `removedKeys`. The result is cached on `delta`.
     """
     if not delta.encoded:
-        added = _encode_bag(delta.vars, delta.added)
-        removed = _encode_bag(delta.vars, delta.removed)
+        if sort_columns := find_sort_columns(delta.vars):
+            added = _encode_bag_and_keys(delta.vars, delta.added, sort_columns, "addedKeys")
+            removed = _encode_bag_and_keys(delta.vars, delta.removed, sort_columns, "removedKeys")
+        else:
+            added = _encode_bag(delta.vars, delta.added.items())
+            removed = _encode_bag(delta.vars, delta.removed.items())
         delta.encoded.append(f'"addedResults":{added},"removedResults":{removed}'.encode())
     return delta.encoded[0]
 
 
-def _encode_bag(variables: tuple[str, ...], bag: Counter[Row]) -> str:
-    """Encode a bag of rows as `encode_rows` does, but take the terms of a small bag from the cache."""
+def _encode_bag_and_keys(
+    variables: tuple[str, ...], bag: Counter[Row], sort_columns: Sequence[SortColumn], keys_member: str
+) -> str:
+    """Encode a bag of rows without their sort columns, followed by a member with their sort keys."""
+    width = len(variables) - len(sort_columns)
+    results = _encode_bag(variables[:width], [(row[:width], count) for row, count in bag.items()])
+    keys = ",".join([f'"{encode_sort_key(row, sort_columns)}"' for row in bag.elements()])
+    return f'{results},"{keys_member}":[{keys}]'
+
+
+def _encode_bag(variables: tuple[str, ...], bag: Collection[tuple[Row, int]]) -> str:
+    """Encode rows with their multiplicities as `encode_rows` does, but take the terms of a small bag from the cache."""
     if len(bag) > MAX_ROWS_FOR_TERM_CACHE:
-        return encode_rows(variables, bag.elements())
+        return encode_rows(variables, chain.from_iterable(starmap(repeat, bag)))
     head, keys = _encode_results_json_head(variables)
     encoded: list[str] = []
-    for row, count in bag.items():
+    for row, count in bag:
         members = []
         for index, term in enumerate(row):
             if term is not None:

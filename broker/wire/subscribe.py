@@ -2,10 +2,14 @@
 
 ::
 
-    client   {"subscribe":{"sparql":..,"alias"?,"default-graph-uri"?,"named-graph-uri"?,"authorization"?,"resume"?}}
+    client   {"subscribe":{"sparql":..,"alias"?,"default-graph-uri"?,"named-graph-uri"?,"authorization"?,"resume"?,
+                           "order"?,"steps"?}}
              {"unsubscribe":{"spuid":..,"authorization"?}}
              {"renew":{"authorization":..,"alias"?}}
-    broker   {"notification":{"spuid","alias"?,"sequence","addedResults","removedResults"}}
+             {"cancel":{"alias":..}}
+             {"sync":{"id":..,"after"?}}
+    broker   {"notification":{"spuid","alias"?,"sequence","addedResults","removedResults","addedKeys"?,"removedKeys"?}}
+             {"step":{"synced"?,"behind"?}}
              {"unsubscribed":{"spuid"}}
              {"renewed":{"expires_in","alias"?}}
              {"error","status_code","error_description","alias"?,"spuid"?}
@@ -21,6 +25,9 @@ contains all missed changes, or with initial results if it cannot resume.
 
 `renew` is also an extension. It replaces the token of all of the client's subscriptions on this connection.
 `expires_in` is in whole seconds, as in RFC 6749, 5.1.
+
+So are `order`, which asks for sort keys (`sort_keys.py`), and `steps`. The broker confirms `steps` with a first `step`,
+from which the client knows that it may send `cancel` and `sync`.
 """
 
 from __future__ import annotations
@@ -54,6 +61,8 @@ class SubscribeMessage:
     authorization: str | None = field(default=None, repr=False)
     is_resumable: bool = False
     resume_point: SubscriptionResumePoint | None = None
+    wants_order: bool = False
+    wants_steps: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +90,35 @@ class TokenRenewedMessage:
     alias: str | None = None
 
 
-ClientMessage: TypeAlias = SubscribeMessage | UnsubscribeMessage | RenewTokenMessage
-BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | TokenRenewedMessage
+@dataclass(frozen=True, slots=True)
+class CancelMessage:
+    """A client's request to stop evaluating a subscribe request that has no response yet."""
+
+    alias: str
+
+
+@dataclass(frozen=True, slots=True)
+class SyncMessage:
+    """A client's request for a step that includes its acknowledged updates. `position` is from the last receipt."""
+
+    sync_id: int
+    position: str | None = None
+
+
+@dataclass(slots=True)  # not frozen, like `Notification`
+class StepMessage:
+    """The end of a step: all subscriptions of the connection, except `behind_spuids`, show the same dataset.
+
+    `sync_id` confirms the sync requests up to that one. A field is None if it has not changed since the last step.
+    """
+
+    sync_id: int | None = None
+    behind_spuids: frozenset[str] | None = None
+
+
+AuthorizedMessage: TypeAlias = SubscribeMessage | UnsubscribeMessage | RenewTokenMessage
+ClientMessage: TypeAlias = AuthorizedMessage | CancelMessage | SyncMessage
+BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | TokenRenewedMessage | StepMessage
 
 
 class InvalidClientMessageError(ProtocolError):
@@ -98,7 +134,7 @@ class InvalidClientMessageError(ProtocolError):
 
 
 def decode_client_message(text: str) -> ClientMessage:
-    """Decode a client's JSON message into a request to subscribe, unsubscribe, or renew its token.
+    """Decode a client's JSON message into a request.
 
     Raises:
         InvalidClientMessageError: The text is not JSON or not a known request, or a field has the wrong type.
@@ -110,6 +146,10 @@ def decode_client_message(text: str) -> ClientMessage:
         return _decode_unsubscribe(document)
     if "renew" in document:
         return _decode_token_renewal_request(document)
+    if "cancel" in document:
+        return _decode_cancel(document["cancel"])
+    if "sync" in document:
+        return _decode_sync(document["sync"])
     raise InvalidClientMessageError(
         "unsupported",
         f"a message must have the member subscribe or unsubscribe; it has {sorted(document)!s:.200}",
@@ -152,7 +192,23 @@ def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
         _find_bearer_token(document, body),
         isinstance(resume, dict),
         _decode_resume_point(resume),
+        wants_order=body.get("order") is True,
+        wants_steps=body.get("steps") is True,
     )
+
+
+def _decode_cancel(body: Any) -> CancelMessage:
+    alias = _find_subscription_alias(body)
+    if alias is None:
+        raise InvalidClientMessageError("Exception", "cancel.alias must be a string")
+    return CancelMessage(alias)
+
+
+def _decode_sync(body: Any) -> SyncMessage:
+    if not isinstance(body, dict) or type(body.get("id")) is not int:
+        raise InvalidClientMessageError("Exception", "sync.id must be an integer")
+    position = body.get("after")
+    return SyncMessage(body["id"], position if isinstance(position, str) else None)
 
 
 def _decode_resume_point(value: Any) -> SubscriptionResumePoint | None:
@@ -222,6 +278,8 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         subscriber_prefix = f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
         return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_added_and_removed_rows(message.delta))
+    if isinstance(message, StepMessage):
+        return _encode_step(message)
     if isinstance(message, Unsubscribed):
         return json_to_utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
     if isinstance(message, TokenRenewedMessage):
@@ -229,6 +287,15 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
         expires = "null" if message.expires_in is None else message.expires_in
         return json_to_utf8(f'{{"renewed":{{"expires_in":{expires}{alias}}}}}')
     return json_to_utf8(encode_failure(message))
+
+
+def _encode_step(step: StepMessage) -> bytes:
+    members = []
+    if step.sync_id is not None:
+        members.append(b'"synced":%d' % step.sync_id)
+    if step.behind_spuids is not None:
+        members.append(b'"behind":%b' % json.dumps(sorted(step.behind_spuids)).encode())
+    return b'{"step":{%b}}' % b",".join(members)
 
 
 def json_to_utf8(text: str) -> bytes:
@@ -261,7 +328,19 @@ def encode_client_message(message: ClientMessage) -> str:
         return json.dumps({"unsubscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False)
     if isinstance(message, RenewTokenMessage):
         return json.dumps({"renew": _alias_and_authorization_fields(message)}, ensure_ascii=False)
-    body = {"sparql": message.query.sparql}
+    if isinstance(message, CancelMessage):
+        return json.dumps({"cancel": {"alias": message.alias}}, ensure_ascii=False)
+    if isinstance(message, SyncMessage):
+        return json.dumps({"sync": {"id": message.sync_id, "after": message.position}})
+    return _encode_subscribe(message)
+
+
+def _encode_subscribe(message: SubscribeMessage) -> str:
+    body: dict[str, Any] = {"sparql": message.query.sparql}
+    if message.wants_order:
+        body["order"] = True
+    if message.wants_steps:
+        body["steps"] = True
     if message.resume_point is not None:
         body["resume"] = {
             "spuid": message.resume_point.spuid,
@@ -276,7 +355,7 @@ def encode_client_message(message: ClientMessage) -> str:
     return json.dumps({"subscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False)
 
 
-def _alias_and_authorization_fields(message: ClientMessage) -> dict[str, str]:
+def _alias_and_authorization_fields(message: AuthorizedMessage) -> dict[str, str]:
     fields: dict[str, str] = {}
     if message.alias is not None:
         fields["alias"] = message.alias
@@ -286,10 +365,10 @@ def _alias_and_authorization_fields(message: ClientMessage) -> dict[str, str]:
 
 
 def decode_broker_message(text: str | bytes) -> BrokerMessage:
-    """Decode a broker's JSON message into a notification, an error, or a confirmation of unsubscribing or renewal.
+    """Decode a broker's JSON message into a notification, a step, an error or a confirmation.
 
     Raises:
-        ProtocolError: The text is not one of the four broker messages.
+        ProtocolError: The text is not one of the broker's messages.
     """
     try:
         document = json.loads(text)
@@ -302,6 +381,8 @@ def decode_broker_message(text: str | bytes) -> BrokerMessage:
     try:
         if "notification" in document:
             return _decode_notification(document["notification"])
+        if "step" in document:
+            return _decode_step(document["step"])
         if "unsubscribed" in document:
             return Unsubscribed(str(document["unsubscribed"]["spuid"]))
         if "renewed" in document:
@@ -319,6 +400,13 @@ def _decode_notification(body: dict[str, Any]) -> Notification:
         _find_subscription_alias(body),
         int(body["sequence"]),
         decode_added_and_removed_rows(body),
+    )
+
+
+def _decode_step(body: dict[str, Any]) -> StepMessage:
+    return StepMessage(
+        int(body["synced"]) if "synced" in body else None,
+        frozenset(map(str, body["behind"])) if "behind" in body else None,
     )
 
 

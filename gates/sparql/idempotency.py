@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import GraphStoreWrite, Update, UpdateResult
+from triplewire.broker.model import GraphStoreWrite, QuadCounts, Update, UpdateResult
 from triplewire.broker.rights import Access, Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 
 KEY_HEADER = "Idempotency-Key"
 FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
+# In the response to a retry: the numbers of quads that the update added and removed, for a broker that forwards it.
+EARLIER_COUNTS_HEADER = "Triplewire-Earlier-Counts"
 MAX_KEY_CHARS = 255
 # For keys that a broker on Kafka makes itself. With a fingerprint, even a request that changes nothing gets a journal
 # record, so its receipt reaches the other brokers, and is rolled back if Kafka does not confirm it.
@@ -62,12 +64,15 @@ class RequestIdempotencyKey(NamedTuple):
 def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
     """Return the Idempotency-Key header of a request without quotes and parameters, or None if it is absent.
 
-    A value that is not a quoted string is the key as it stands.
+    A value that is not a quoted string is the key as it stands. A URL parameter can replace the header, which a
+    proxy's CORS rules may not allow.
 
     Raises:
         MalformedRequest: There are several keys, or the key is empty, too long, or not printable ASCII.
     """
     value = request.header("idempotency-key")
+    if value is None and request.scope["query_string"]:
+        value = request.url_parameters().get_single("idempotency-key")
     if value is None:
         return None
     text = value.strip(" \t")
@@ -122,5 +127,16 @@ def fingerprint_update(update: Update) -> str:
 
 
 def build_replayed_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
-    """Return the Idempotent-Replayed header if the write is a retry that was already applied, or else no headers."""
-    return [(IDEMPOTENT_REPLAYED_HEADER, "true")] if updated.was_already_applied else []
+    """Return the headers that describe a retry of a write that was already applied. Other writes get none."""
+    if not updated.was_already_applied:
+        return []
+    headers = [(IDEMPOTENT_REPLAYED_HEADER, "true")]
+    if (counts := updated.earlier_quad_counts) is not None:
+        headers.append((EARLIER_COUNTS_HEADER, f"{counts.added},{counts.removed}"))
+    return headers
+
+
+def read_earlier_quad_counts(headers: Mapping[str, str]) -> QuadCounts | None:
+    """Return the counts in another broker's response to a retry, or None if it has none."""
+    added, _, removed = headers.get(EARLIER_COUNTS_HEADER, "").partition(",")
+    return QuadCounts(int(added), int(removed)) if added.isdecimal() and removed.isdecimal() else None

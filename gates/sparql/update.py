@@ -6,9 +6,10 @@ As in SEPA, a successful update gets status 200 and a JSON body.
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Callable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
@@ -26,6 +27,7 @@ from .request_log import log_request
 
 SPARQL_UPDATE = "application/sparql-update"
 _MAX_EVENT_LOOP_HASH_CHARS = 256 * 1024
+_RECEIPT_PREFERENCE = re.compile(r"(?:^|,)\s*receipt\s*(?:$|[,;])", re.IGNORECASE)
 METHODS = ("POST", "OPTIONS")
 # `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
 _SUCCESS_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
@@ -40,11 +42,19 @@ class WriteExecutor(Protocol):
         """Apply a write and return its result. A rejected write raises `BrokerError`, as does a failed fsync."""
 
 
-class UpdateGate:
-    """The HTTP handler for SPARQL updates."""
+class _ResponseOptions(NamedTuple):
+    """What a client wants in the response: the changed quads, and a receipt with this position. None omits either."""
 
-    def __init__(self, write_executor: WriteExecutor) -> None:
+    encode_quads: Callable[[QuadDelta], str] | None
+    receipt_position: str | None
+
+
+class UpdateGate:
+    """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`)."""
+
+    def __init__(self, write_executor: WriteExecutor, position: str = "") -> None:
         self._write_executor = write_executor
+        self._position = position
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update, and respond when all affected subscriptions have been evaluated.
@@ -70,7 +80,7 @@ class UpdateGate:
             return None
         is_form = request.media_type == FORM_MEDIA_TYPE
         key = read_idempotency_key(request)
-        encode_quads = _choose_changed_quads_encoder(request)
+        options = self._read_response_options(request)
         using_graphs, using_named_graphs = _get_using_graphs(request.url_parameters())
 
         def execute(
@@ -90,13 +100,13 @@ class UpdateGate:
             started_at = time.perf_counter()
             updated = scheduler.try_update_inline(update)
             if updated is not None:
-                return _build_response(updated, access.rights.readable_graphs, encode_quads, started_at)
+                return _build_response(updated, access.rights.readable_graphs, options, started_at)
             if not may_queue:
                 return None
             outcome = scheduler.enqueue_update(update)
             return PendingHttpResponse(
                 outcome,
-                lambda: _build_response(outcome.result(), access.rights.readable_graphs, encode_quads, started_at),
+                lambda: _build_response(outcome.result(), access.rights.readable_graphs, options, started_at),
             )
 
         return FastPathOperation(Scope.UPDATE, execute)
@@ -104,7 +114,7 @@ class UpdateGate:
     async def _apply_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.client_access.require_scope(Scope.UPDATE)
         key = read_idempotency_key(request)
-        encode_quads = _choose_changed_quads_encoder(request)
+        options = self._read_response_options(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
                 fingerprint = await asyncio.to_thread(fingerprint_update, update)
@@ -114,14 +124,21 @@ class UpdateGate:
         started_at = time.perf_counter()
         updated = await self._write_executor.submit(update, bulk=request.is_low_priority)
         await response.send(
-            *_build_response(updated, request.client_access.rights.readable_graphs, encode_quads, started_at)
+            *_build_response(updated, request.client_access.rights.readable_graphs, options, started_at)
         )
+
+    def _read_response_options(self, request: HttpRequest) -> _ResponseOptions:
+        preferences = request.header("prefer")
+        wants_receipt = request.url_parameters().get_single("receipt") == "true" or (
+            preferences is not None and _RECEIPT_PREFERENCE.search(preferences)
+        )
+        return _ResponseOptions(_choose_changed_quads_encoder(request), self._position if wants_receipt else None)
 
 
 def _build_response(
     updated: UpdateResult | None,
     readable_graphs: GraphSet,
-    encode_quads: Callable[[QuadDelta], str] | None,
+    options: _ResponseOptions,
     started_at: float,
 ) -> UnencodedHttpReply:
     """Log an update and build its response, omitting graphs that the client may not read."""
@@ -143,17 +160,28 @@ def _build_response(
     if updated.was_already_applied:
         body = _REPEATED_REQUEST_RESPONSE_BODY
     headers = build_write_response_headers(updated)
-    if encode_quads is not None and delta is not None:
+    if options.encode_quads is not None and delta is not None:
         if readable_graphs is None and not updated.was_already_applied:
             body = b'%b, "notifications": %d}' % (body[:-1], notification_count)
         body = b'%b, "quads": %b}' % (
             body[:-1],
-            encode_quads(delta.restricted_to_graphs(readable_graphs)).encode(),
+            options.encode_quads(delta.restricted_to_graphs(readable_graphs)).encode(),
         )
         headers.append(("Preference-Applied", "return=representation"))
+    if options.receipt_position is not None:
+        body = b'%b, "receipt": %b}' % (body[:-1], _encode_receipt(updated, readable_graphs, options.receipt_position))
     return UnencodedHttpReply(
         200, JSON_CONTENT_TYPE, body, headers, get_journal_sequence_if_permitted(updated, readable_graphs)
     )
+
+
+def _encode_receipt(updated: UpdateResult, readable_graphs: GraphSet, position: str) -> bytes:
+    if updated.was_already_applied or updated.delta is None:
+        counts = updated.earlier_quad_counts
+    else:
+        counts = updated.delta.count_quads(readable_graphs)
+    added, removed = counts or ("null", "null")
+    return f'{{"added":{added},"removed":{removed},"position":"{position}"}}'.encode()
 
 
 def build_write_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:

@@ -26,13 +26,12 @@ from triplewire.broker.model import (
     Notification,
     Query,
     SubscribeRequest,
-    SubscriberMessage,
     SubscriptionResumePoint,
 )
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import bare_media_type
-from triplewire.broker.wire.subscribe import TokenRenewedMessage, json_to_utf8
+from triplewire.broker.wire.subscribe import BrokerMessage, json_to_utf8
 from triplewire.gates.http.asgi import choose_authority
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -208,7 +207,7 @@ def _parse_last_event_id(request: HttpRequest) -> SubscriptionResumePoint | None
     return SubscriptionResumePoint(spuid, int(sequence)) if len(sequence) < 20 else None
 
 
-def _encode_event(message: SubscriberMessage | TokenRenewedMessage, text: bytes) -> bytes:
+def _encode_event(message: BrokerMessage, text: bytes) -> bytes:
     if isinstance(message, Notification):
         return b"id: %b#%d\ndata: %b\n\n" % (json_to_utf8(message.spuid), message.sequence, text)
     event_type = b"error" if isinstance(message, Failure) else b"message"

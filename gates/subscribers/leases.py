@@ -220,6 +220,10 @@ class SubscriptionTokenGuard:
         """Queue the first notification of a resumable subscription."""
         self._send_queue.start_resumable(notification)
 
+    def report_behind(self, spuids: frozenset[str]) -> None:
+        """Tell the client which of its subscriptions wait for a background evaluation."""
+        self._send_queue.report_behind(spuids)
+
     def flush(self) -> None:
         """Write the queued messages now, if the connection is idle."""
         self._send_queue.flush()

@@ -18,6 +18,8 @@ the numbers of a subscription still rise by one on the wire.
 After the connection is lost, the queue can remain for a while so that the client can resume. It collects the
 changes of resumable subscriptions, combines them with the recently sent ones that the client may have missed, and
 hands them over to the queue of the new connection.
+
+If the client asks for it, the queue also divides its messages into steps (`steps.py`).
 """
 
 from __future__ import annotations
@@ -34,7 +36,12 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, SubscriberMessage
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.results import encode_added_and_removed_rows
-from triplewire.broker.wire.subscribe import TokenRenewedMessage, encode_broker_message_bytes
+from triplewire.broker.wire.subscribe import (
+    BrokerMessage,
+    StepMessage,
+    TokenRenewedMessage,
+    encode_broker_message_bytes,
+)
 
 from .delivery_state import (
     ESTIMATED_ROW_BYTES,
@@ -42,6 +49,7 @@ from .delivery_state import (
     SubscriptionDeliveryState,
     count_changed_rows,
 )
+from .steps import StepTracker
 
 log = logging.getLogger("triplewire.gates.subscribers")
 
@@ -49,7 +57,7 @@ log = logging.getLogger("triplewire.gates.subscribers")
 MAX_BATCH_BYTES = 64 * 1024
 
 # Messages, each with its encoded text in UTF-8.
-MessageBatch: TypeAlias = "list[tuple[SubscriberMessage | TokenRenewedMessage, bytes]]"
+MessageBatch: TypeAlias = "list[tuple[BrokerMessage, bytes]]"
 # Encoding takes about 3 microseconds per row. Larger deltas are encoded in a thread.
 MAX_ROWS_ENCODED_ON_EVENT_LOOP = 1000
 
@@ -93,7 +101,7 @@ class BoundedSendQueue:
         self._limits = limits
         self._queue: deque[
             tuple[
-                SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
+                BrokerMessage | CoalescedNotification,
                 SubscriptionDeliveryState | None,
                 int,
             ]
@@ -122,6 +130,7 @@ class BoundedSendQueue:
         self._has_overflowed = False
         self._is_connection_lost = False
         self._is_closed_to_new_messages = False
+        self._steps: StepTracker | None = None
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -176,9 +185,10 @@ class BoundedSendQueue:
         """Write one batch of queued messages now, without waiting for the next iteration of the event loop.
 
         This does nothing unless `run_send_loop` is idle and the connection is writable. After one flush, further
-        messages wait for that iteration, and are sent together.
+        messages wait for that iteration, and are sent together. So do all messages of a connection with steps,
+        because more messages of the same update may follow.
         """
-        if self._is_flush_allowed:
+        if self._is_flush_allowed and self._steps is None:
             self._is_flush_allowed = False
             self._write_batch_if_idle()
 
@@ -221,6 +231,48 @@ class BoundedSendQueue:
                 await self._wait_for_send(writer.drain())
                 self._release_sent_bytes(self._undrained_bytes)
                 self._undrained_bytes = 0
+
+    # Steps
+
+    @property
+    def has_steps(self) -> bool:
+        """Whether the client has asked for steps."""
+        return self._steps is not None
+
+    def enable_steps(self) -> None:
+        """Divide the messages into steps from now on, and confirm that to the client with a first step."""
+        if self._steps is None:
+            self._steps = StepTracker()
+            self._begin_step(self._steps)
+            self._sender_wakeup_event.set()
+
+    def confirm_sync(self, sync_id: int) -> None:
+        """Confirm a sync request, in a step that includes all messages so far."""
+        if self._steps is not None:
+            self._steps.sync_id = sync_id
+            self._request_step()
+
+    def report_behind(self, spuids: frozenset[str]) -> None:
+        """Tell the client in the next step which of its subscriptions wait for a background evaluation."""
+        if self._steps is not None:
+            self._steps.behind_spuids = spuids
+            self._request_step()
+
+    def _request_step(self) -> None:
+        """Make sure that another step begins, even if no further message is queued."""
+        if self._steps is not None and not self._steps.is_requested:
+            self._steps.is_requested = True
+            if not self._is_connection_lost and not self._has_overflowed:
+                self._queue.append((StepMessage(), None, 0))
+                self._sender_wakeup_event.set()
+
+    def _begin_step(self, steps: StepTracker) -> None:
+        """Make the queued messages one step."""
+        if self._is_coalescing_notifications:
+            for _, state, _ in self._queue:
+                if state is not None:
+                    state.coalescing_notification = None
+        self._queue.append((steps.begin_step(), None, 0))
 
     # Resuming after a lost connection
 
@@ -301,7 +353,7 @@ class BoundedSendQueue:
         size = _estimate_notification_bytes(notification)
         is_full = len(self._queue) >= limits.send_queue_messages
         if not self._is_coalescing_notifications and (
-            is_full or (self._queue and self._queued_bytes + size > limits.send_queue_bytes)
+            is_full or (self._queued_bytes + size > limits.send_queue_bytes and self._has_waiting_messages())
         ):
             self._is_coalescing_notifications = True
             metrics.SLOW_SUBSCRIBERS_COALESCED.inc()
@@ -319,16 +371,19 @@ class BoundedSendQueue:
 
     def _append_entry(
         self,
-        entry: SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
+        entry: BrokerMessage | CoalescedNotification,
         state: SubscriptionDeliveryState | None,
         size: int,
     ) -> None:
         # A single message larger than the bound must be able to pass through an empty queue.
-        if self._queue and self._queued_bytes + size > self._limits.send_queue_coalesced_bytes:
+        if self._queued_bytes + size > self._limits.send_queue_coalesced_bytes and self._has_waiting_messages():
             self._discard_all_on_overflow()
         else:
             self._queue.append((entry, state, size))
             self._queued_bytes += size
+
+    def _has_waiting_messages(self) -> bool:
+        return any(not isinstance(entry, StepMessage) for entry, _, _ in self._queue)
 
     def _coalesce_notification(self, notification: Notification) -> None:
         state = self._delivery_states_by_subscription.get(notification.spuid)
@@ -434,6 +489,8 @@ class BoundedSendQueue:
             if self.token_expires_at <= self.wall_clock():
                 self.on_token_expiry()
                 continue
+            if self._steps is not None and self._steps.mark is None:
+                self._begin_step(self._steps)
             if self._peek_delta_to_encode_in_thread() is not None:
                 break  # a popped message must not wait for the encoding, because its token could expire
             message, size = self._pop_message()
@@ -460,12 +517,14 @@ class BoundedSendQueue:
             return None
         return delta if is_too_large_to_encode_on_loop(delta) else None
 
-    def _pop_message(self) -> tuple[SubscriberMessage | TokenRenewedMessage | None, int]:
+    def _pop_message(self) -> tuple[BrokerMessage | None, int]:
         """Remove the next message, and return it with the bytes it counted against the queue's limit.
 
         A notification gets its sequence number here. The message is None if its merged changes cancelled out.
         """
         entry, state, size = self._queue.popleft()
+        if self._steps is not None and isinstance(entry, StepMessage):
+            return self._steps.end_step(entry), size
         if isinstance(entry, CoalescedNotification):
             assert state is not None
             if state.coalescing_notification is entry:

@@ -2,7 +2,7 @@
 
 The changes of such a subscription are coalesced and withheld until a new token releases them or the subscription
 ends. The client is notified of the expiry when the first change is withheld, or earlier if the caller asks for that.
-Withheld changes count against the same limits as queued messages.
+Withheld changes count against the same limits as queued messages. No step ends meanwhile, because it would lack them.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import Failure, Notification, SubscriberMessage
-from triplewire.broker.wire.subscribe import TokenRenewedMessage
+from triplewire.broker.wire.subscribe import BrokerMessage
 
 from .delivery_state import CoalescedNotification, SubscriptionDeliveryState
 from .send_queue import BoundedSendQueue
+from .steps import StepTracker
 
 
 class WithheldNotifications:
@@ -97,6 +98,8 @@ class WithholdingSendQueue(BoundedSendQueue):
         """
         if self._is_connection_lost or self._has_overflowed:
             return
+        if self._steps is not None:
+            self._steps.mark = None
         for spuid, failure in failures.items():
             if spuid not in self._withheld_by_subscription_id:
                 self._withheld_by_subscription_id[spuid] = WithheldNotifications(
@@ -126,6 +129,7 @@ class WithholdingSendQueue(BoundedSendQueue):
                 self._append_entry(change, withheld.delivery_state, change.estimated_bytes)
                 # Unless the queue is coalescing, later changes are queued separately after this one.
                 withheld.delivery_state.coalescing_notification = change if self._is_coalescing_notifications else None
+        self._request_step()
         self._sender_wakeup_event.set()
 
     def drop_subscriptions(self, failures: Mapping[str, Failure | None]) -> None:
@@ -139,6 +143,11 @@ class WithholdingSendQueue(BoundedSendQueue):
             self._dropped_subscription_ids.add(spuid)
             if failure is not None:
                 self.put_status_message(failure)
+        self._request_step()
+
+    def _begin_step(self, steps: StepTracker) -> None:
+        if not self._withheld_by_subscription_id:
+            super()._begin_step(steps)
 
     def _withhold_notification(self, spuid: str, change: Notification | CoalescedNotification) -> None:
         withheld = self._withheld_by_subscription_id.get(spuid)
@@ -195,7 +204,7 @@ class WithholdingSendQueue(BoundedSendQueue):
 
 
 def _get_notification_subscription_id(
-    entry: SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
+    entry: BrokerMessage | CoalescedNotification,
     state: SubscriptionDeliveryState | None,
 ) -> str | None:
     """Return the subscription ID of a queued notification, or None if `entry` is another kind of message."""

@@ -15,6 +15,7 @@ from triplewire.broker.config import LimitsConfig, PathsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
+from triplewire.broker.sparql.sort_columns import SortColumnRewriter
 from triplewire.gates.http.asgi import AsgiScope, Receive, Send, choose_authority
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
@@ -25,6 +26,7 @@ from .asgi import AsgiWebSocket
 from .handshake_token import HandshakeToken
 from .server import ServerSocket
 from .session import WebSocketSession
+from .sync import ReplicationBarrier
 
 log = logging.getLogger("triplewire.gates.websocket")
 
@@ -96,6 +98,8 @@ class WebSocketGate:
         authentication_timeout_s: How long a client may stay connected without a valid token. 0 means no limit.
         connections: The registry in which open connections are listed for administrators.
         cookie_policy: The pages that may use a token in the handshake. Without a policy, such a token is ignored.
+        sort_columns: Rewrites the queries for which a client wants sort keys.
+        barrier: Delays sync requests, if this broker replicates another.
     """
 
     def __init__(  # noqa: PLR0917 - one argument for each dependency
@@ -109,7 +113,11 @@ class WebSocketGate:
         authentication_timeout_s: float = 0.0,
         connections: SubscriberConnections | None = None,
         cookie_policy: OriginPolicy | None = None,
+        sort_columns: SortColumnRewriter | None = None,
+        barrier: ReplicationBarrier | None = None,
     ) -> None:
+        self._sort_columns = sort_columns
+        self._barrier = barrier
         self._cookie_policy = cookie_policy
         self._authentication_timeout_s = authentication_timeout_s
         self._quotas = quotas
@@ -142,6 +150,8 @@ class WebSocketGate:
                 address=_get_client_address(connection),
                 path_error=self._describe_wrong_url_path(connection),
                 handshake_token=handshake_token,
+                sort_columns=self._sort_columns,
+                barrier=self._barrier,
             )
         except BrokerError as error:
             await connection.close(1013, error.description)  # 1013: try again later

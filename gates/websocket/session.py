@@ -1,11 +1,12 @@
 """One client's session of the Secure Event Protocol, independent of the transport.
 
-Messages are started in the order of their arrival; a slow one holds up the next for about a second. All output except
-the reply to a ping goes through the send queue, so the client receives everything in the order in which the core
-produced it.
+Messages are started in the order of their arrival; a slow one holds up the next for about a second. On a connection
+with steps, the next message does not wait for a subscribe's results, because it may be the one that cancels them. All
+output except the reply to a ping goes through the send queue, so the client receives everything in the order in which
+the core produced it.
 
 If security is enabled, each message carries its own token and is executed for that token's client. A message
-without one gets the token of the handshake.
+without one gets the token of the handshake. Cancel and sync requests need none.
 """
 
 from __future__ import annotations
@@ -21,17 +22,21 @@ from functools import partial
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, Overloaded, ShuttingDown
-from triplewire.broker.model import Failure, SubscribeRequest, SubscriberId, UnsubscribeRequest
+from triplewire.broker.errors import BrokerError, Overloaded, RequestError, ShuttingDown, SubscribeCancelled
+from triplewire.broker.model import Failure, Query, SubscribeRequest, SubscriberId, UnsubscribeRequest
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority, authenticate
+from triplewire.broker.sparql.sort_columns import MAX_SHORT_QUERY_CHARS, SortColumnRewriter
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.subscribe import (
+    AuthorizedMessage,
+    CancelMessage,
     ClientMessage,
     InvalidClientMessageError,
     RenewTokenMessage,
     SubscribeMessage,
+    SyncMessage,
     TokenRenewedMessage,
     UnsubscribeMessage,
     decode_client_message,
@@ -40,16 +45,19 @@ from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 from triplewire.gates.subscribers.leases import create_send_queue
 
 from .handshake_token import HandshakeToken
+from .sync import ReplicationBarrier, SyncResponder
 
 log = logging.getLogger("triplewire.gates.websocket")
 
 _MAX_LOGGED_QUERY_CHARS = 75  # characters of a query in the log
 
 _UNSUBSCRIBE_RETRY_DELAY_S = 0.25
+# Further subscribe requests of a connection with steps wait for each other, so that they cannot fill the write queue.
+_MAX_CONCURRENT_SUBSCRIBES = 16
 
 
 class WebSocketSession:
-    """The state of one WebSocket client, which executes its subscribe, unsubscribe and token renewal messages.
+    """The state of one WebSocket client, which executes its messages.
 
     The session registers with the scheduler when created, and unregisters when closed.
     """
@@ -65,6 +73,8 @@ class WebSocketSession:
         address: str | None = None,
         path_error: str | None = None,
         handshake_token: HandshakeToken | None = None,
+        sort_columns: SortColumnRewriter | None = None,
+        barrier: ReplicationBarrier | None = None,
     ) -> None:
         """Register the subscriber with the scheduler.
 
@@ -77,6 +87,8 @@ class WebSocketSession:
             address: The client's IP address.
             path_error: If given, every message is answered with a `wrong_path` error that has this description.
             handshake_token: Authenticates the messages that have no token.
+            sort_columns: Rewrites the queries for which the client wants sort keys.
+            barrier: Delays sync requests, if this broker replicates another.
 
         Raises:
             BrokerError: There are too many connections, or the broker is shutting down.
@@ -86,6 +98,9 @@ class WebSocketSession:
         self._authority = authority
         self._path_error = path_error
         self._handshake_token = handshake_token
+        self._sort_columns = sort_columns or SortColumnRewriter()
+        # The subscribe requests that can be cancelled, each with its alias and the event that cancels it.
+        self._running_subscribes: dict[asyncio.Task[None], tuple[str | None, asyncio.Event]] = {}
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
         self.is_authenticated = False  # whether the client has sent a valid token
@@ -93,6 +108,7 @@ class WebSocketSession:
         self.send_queue, self._token_expiry_guard = create_send_queue(
             authority, limits, renew_s, self._unsubscriber.queue_unsubscribes
         )
+        self._sync_responder = SyncResponder(barrier, self.send_queue.confirm_sync)
         if self._token_expiry_guard is not None:
             self._token_expiry_guard.on_subscription_end = self._quota_usage.release_subscription
         try:
@@ -104,7 +120,7 @@ class WebSocketSession:
             raise
 
     async def handle_client_message(self, message: str | bytes) -> None:
-        """Execute a client's subscribe, unsubscribe or token renewal message. If it fails, queue an error in reply."""
+        """Execute a client's message. If it fails, queue an error in reply."""
         if self._path_error is not None:
             self._send_error("wrong_path", 404, self._path_error, _extract_subscription_alias(message))
             return
@@ -117,23 +133,31 @@ class WebSocketSession:
             self._send_error(error.code, 400, str(error), error.alias)
             return
         log.debug("< %d %s", self.subscriber_id, _format_request_for_log(request))
-        try:
-            await self._execute_request(request, len(message))
-        except BrokerError as error:
-            # SEPA's engine sends 500 here for too_many_requests. Its Java client retries 404 and 408 as timeouts.
-            status = 500 if isinstance(error, Overloaded) else error.status
-            self._send_error(error.code, status, error.description, request.alias)
+        if isinstance(request, CancelMessage):
+            self._cancel_subscribe(request.alias)
+        elif isinstance(request, SyncMessage):
+            self._sync(request)
+        else:
+            try:
+                await self._execute_request(request, len(message))
+            except BrokerError as error:
+                self._send_refusal(error, request.alias)
 
     def close(self, *, lost: bool = False) -> None:
         """End the session and its subscriptions. If the connection was `lost`, the client may still resume them."""
         self._scheduler.remove_subscriber(self.subscriber_id, lost=lost)
         self._unsubscriber.close()
+        self._sync_responder.close()
+        for task in self._running_subscribes:
+            task.cancel()
         self._quota_usage.close()
         if self._token_expiry_guard is not None:
             self._token_expiry_guard.close()
         self.send_queue.finish()
 
-    async def _execute_request(self, request: ClientMessage, size: int) -> None:
+    async def _execute_request(self, request: AuthorizedMessage, size: int) -> None:
+        if isinstance(request, SubscribeMessage) and request.wants_steps:
+            self.send_queue.enable_steps()
         if request.authorization is None and self._handshake_token is not None:
             access = await self._handshake_token.authenticate()
         else:
@@ -155,17 +179,17 @@ class WebSocketSession:
                     self._token_expiry_guard.renew_client_token(access, is_explicit=True)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
+        query = request.query
+        if access.rights.readable_graphs is not None:
+            query = replace(query, readable_graphs=access.rights.readable_graphs)
+        if request.wants_order:
+            query = await self._add_sort_columns(query)
         on_start = None
         if self._token_expiry_guard is not None:
             self._token_expiry_guard.end_expired_duplicate_subscription(access, request.alias, request.query)
             self._token_expiry_guard.renew_client_token(access)
             on_start = partial(self._token_expiry_guard.track_subscription, access, request.alias, request.query)
         resumable = request.is_resumable and self._limits.resume_s > 0
-        query = (
-            request.query
-            if access.rights.readable_graphs is None
-            else replace(request.query, readable_graphs=access.rights.readable_graphs)
-        )
         subscribe = SubscribeRequest(
             query,
             subscriber=self.subscriber_id,
@@ -176,11 +200,51 @@ class WebSocketSession:
             on_start=on_start,
         )
         self._quota_usage.acquire_subscription(access.client_id)
+        if self.send_queue.has_steps:
+            await self._start_cancellable_subscribe(subscribe)
+        else:
+            await self._run_subscribe(subscribe)
+
+    async def _add_sort_columns(self, query: Query) -> Query:
+        if len(query.sparql) <= MAX_SHORT_QUERY_CHARS:
+            return self._sort_columns.rewrite(query)
+        return await asyncio.to_thread(self._sort_columns.rewrite, query)
+
+    async def _start_cancellable_subscribe(self, request: SubscribeRequest) -> None:
+        cancellation = asyncio.Event()
+        request = replace(request, reports_lag=True, is_abandoned=cancellation.is_set)
+        task = asyncio.create_task(self._run_subscribe(request))
+        self._running_subscribes[task] = request.alias, cancellation
+        task.add_done_callback(self._running_subscribes.pop)
+        if len(self._running_subscribes) >= _MAX_CONCURRENT_SUBSCRIBES or self._scheduler.is_write_queue_half_full:
+            await task
+
+    async def _run_subscribe(self, request: SubscribeRequest) -> None:
+        """Wait until the response to a subscribe request is in the send queue."""
         try:
-            await self._scheduler.submit(subscribe)
-        except BrokerError:
-            self._quota_usage.release_subscription(access.client_id)
-            raise
+            await self._scheduler.submit(request)
+        except BrokerError as error:
+            original_sparql = request.query.original_sparql
+            if original_sparql and error.status == RequestError.status:
+                # An error must describe the client's own text, and asking for keys must not get a query refused.
+                query = replace(request.query, sparql=original_sparql, original_sparql="")
+                await self._run_subscribe(replace(request, query=query))
+                return
+            self._quota_usage.release_subscription(request.client_id)
+            self._send_refusal(error, request.alias)
+
+    def _cancel_subscribe(self, alias: str) -> None:
+        for running_alias, cancellation in self._running_subscribes.values():
+            if running_alias == alias and not cancellation.is_set():
+                cancellation.set()
+                self._scheduler.drop_cancelled_subscribes()
+
+    def _sync(self, request: SyncMessage) -> None:
+        self.send_queue.enable_steps()
+        if self.is_authenticated:
+            self._sync_responder.receive(request)
+        else:  # the client has no subscriptions, and may not cause requests to the leader
+            self.send_queue.confirm_sync(request.sync_id)
 
     async def _unsubscribe(self, request: UnsubscribeMessage, access: Access) -> None:
         if self._token_expiry_guard is not None:
@@ -190,6 +254,14 @@ class WebSocketSession:
         # With a guard, the leases release the quota when the subscription ends.
         if self._token_expiry_guard is None:
             self._quota_usage.release_subscription(access.client_id)
+
+    def _send_refusal(self, error: BrokerError, alias: str | None) -> None:
+        if isinstance(error, SubscribeCancelled):  # not a failure for the log and the metrics
+            self.send_queue.put(Failure(error.code, error.status, error.description, alias))
+            return
+        # SEPA's engine sends 500 here for too_many_requests. Its Java client retries 404 and 408 as timeouts.
+        status = 500 if isinstance(error, Overloaded) else error.status
+        self._send_error(error.code, status, error.description, alias)
 
     def _send_error(self, code: str, status: int, description: str, alias: str | None) -> None:
         log.info(
@@ -250,6 +322,10 @@ def _format_request_for_log(request: ClientMessage) -> str:
             return f"unsubscribe {request.spuid!r:.75}"
         case RenewTokenMessage():
             return "renew"
+        case CancelMessage():
+            return f"cancel {request.alias!r:.40}"
+        case SyncMessage():
+            return "sync"
 
 
 def _seconds_until_token_expiry(access: Access) -> int | None:
@@ -259,6 +335,7 @@ def _seconds_until_token_expiry(access: Access) -> int | None:
 def _extract_subscription_alias(message: str | bytes) -> str | None:
     """Return the client's own name (alias) for the subscription in a message, to include in an error reply."""
     try:
-        return decode_client_message(message).alias if isinstance(message, str) else None
+        request = decode_client_message(message) if isinstance(message, str) else None
     except InvalidClientMessageError as error:
         return error.alias
+    return None if request is None or isinstance(request, SyncMessage) else request.alias

@@ -7,6 +7,8 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
+from triplewire.broker.wire.sort_keys import SORT_KEY_FUNCTION, compute_key_part
+
 from .functions import COUNT_DISTINCT_AGGREGATE, SORTED_JOIN_FUNCTION, DistinctCounter, join_sorted_parts
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
@@ -27,6 +29,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,
     REPLACEMENT_FUNCTION: convert_replacement,
+    SORT_KEY_FUNCTION: compute_key_part,
     SORTED_JOIN_FUNCTION: join_sorted_parts,
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,
