@@ -20,11 +20,11 @@ from .deltas import CompiledRule, RowChanges, RowLimit
 from .isolation import compute_changes_separately
 from .operators.aggregate import AggregateOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
+from .operators.groups import AggregatePlan
 from .operators.operator import Operator, QueryState, RowBag, RowWeights
 from .operators.ranking import RankingOperator
 from .operators.slicing import SliceOperator
 from .operators.sources import SelectSource
-from .operators.totals import AggregatePlan
 from .parameters import ParameterRow, ParameterTable
 from .paths import PathTable
 from .planner.queries import plan_query

@@ -1,7 +1,8 @@
 """Oracles for a query whose outermost SELECT makes a free choice: a slice, REDUCED, SAMPLE or GROUP_CONCAT.
 
 Each asks the store for the rows or values among which the query chooses, and accepts exactly the results that SPARQL
-allows. It also requires stability: an earlier choice must stay for as long as it is valid.
+allows. It also requires that an earlier choice stays for as long as it is valid, and that a group's choices belong
+together: its samples come from one solution, and its concatenations without DISTINCT have one order.
 """
 
 from __future__ import annotations
@@ -94,30 +95,36 @@ class _GroupOracle:
             )
         before, after = text[: columns[0].start_offset], text[columns[-1].end_offset : select.where_end_offset]
         self._solutions = replace(query, sparql=f"{before} {' '.join(projection)} {after}")
-        self._old_values = {}
+        self._old_groups = {}
 
     def accepts(self, old_rows, rows, store):
         if self._hide_choices(rows) != self._hide_choices(store.evaluate(self._query).bag()):
             return False
-        key_count, values = len(self._key_positions), defaultdict(Counter)
+        key_count, groups = len(self._key_positions), defaultdict(list)
         for solution in store.evaluate(self._solutions).rows:
-            for position, value in zip(self._calls, solution[key_count:], strict=True):
-                values[solution[:key_count], position][value] += 1
-        old_values, self._old_values = self._old_values, values
+            groups[solution[:key_count]].append(dict(zip(self._calls, solution[key_count:], strict=True)))
+        old_groups, self._old_groups = self._old_groups, groups
         old_rows_by_key = {self._get_key(row): row for row in old_rows}
         for row in rows:
             key = self._get_key(row)
-            for position, call in self._calls.items():
-                group, old_row = values[key, position], old_rows_by_key.get(key)
-                if call.name == "SAMPLE":
-                    is_allowed = row[position] in (group.keys() - {None} or {None})
-                    must_stay = old_row is not None and old_row[position] in group.keys() - {None}
+            for positions in filter(None, self._list_partners()):
+                calls, solutions = [self._calls[at] for at in positions], _project(groups[key], positions)
+                values = tuple(row[at] for at in positions)
+                old_values = tuple(old_rows_by_key.get(key, row)[at] for at in positions)
+                must_stay = key in old_groups and _project(old_groups[key], positions) == solutions
+                if calls[0].name == "SAMPLE":
+                    is_allowed = _are_samples(values, solutions)
+                    must_stay = must_stay or (old_values in solutions and _are_samples(old_values, solutions))
                 else:
-                    is_allowed = _is_concatenation(row[position], group, call)
-                    must_stay = old_row is not None and old_values.get((key, position)) == group
-                if not is_allowed or (must_stay and row[position] != old_row[position]):
+                    is_allowed = _are_concatenations(values, solutions, calls)
+                if not is_allowed or (must_stay and values != old_values):
                     return False
         return True
+
+    def _list_partners(self):
+        samples = [at for at, call in self._calls.items() if call.name == "SAMPLE"]
+        distinct = [at for at, call in self._calls.items() if call.distinct and at not in samples]
+        return [samples, [at for at in self._calls if at not in samples + distinct], *([at] for at in distinct)]
 
     def _get_key(self, row):
         return tuple(row[position] for position in self._key_positions)
@@ -126,23 +133,41 @@ class _GroupOracle:
         return Counter(tuple(term for at, term in enumerate(row) if at not in self._calls) for row in rows.elements())
 
 
-def _is_concatenation(result, values, call):
-    if not all(isinstance(value, Literal | NamedNode) for value in values):
-        return result is None
-    parts = [(value.value, getattr(value, "language", None)) for value in values.elements()]
-    texts = Counter(text for text, _ in (set(parts) if call.distinct else parts))
-    separator = " " if call.separator is None else parse_canonical_term(call.separator.text, None).value
-    if result is None or result != Literal(result.value):
+def _project(solutions, positions):
+    return Counter(tuple(solution[at] for at in positions) for solution in solutions)
+
+
+def _are_samples(values, solutions):
+    if not all(value in ({row[at] for row in solutions} - {None} or {None}) for at, value in enumerate(values)):
         return False
-    return _is_permutation(result.value + separator, texts, separator) if texts else not result.value
+    return values in solutions or all(row.count(None) > values.count(None) for row in solutions)
 
 
-def _is_permutation(text, parts, separator):
-    """Check whether a text consists of exactly these parts, each followed by the separator."""
+def _are_concatenations(results, solutions, calls):
+    columns = [at for at in range(len(calls)) if all(isinstance(row[at], Literal | NamedNode) for row in solutions)]
+    if columns != [at for at, result in enumerate(results) if result is not None]:
+        return False
+    if any(results[at] != Literal(results[at].value) for at in columns):
+        return False
+    rows = [
+        tuple((row[at].value, getattr(row[at], "language", None)) for at in columns) for row in solutions.elements()
+    ]
+    separators = [
+        " " if call.separator is None else parse_canonical_term(call.separator.text, None).value for call in calls
+    ]
+    parts = Counter(
+        tuple(text + separators[at] for at, (text, _) in zip(columns, row, strict=True))
+        for row in (set(rows) if calls[0].distinct else rows)
+    )
+    return _is_permutation([results[at].value + separators[at] * bool(parts) for at in columns], parts)
+
+
+def _is_permutation(texts, parts):
+    """Check whether some texts consist of exactly these rows of parts, in one order."""
     if not parts:
-        return not text
+        return not any(texts)
     return any(
-        _is_permutation(text.removeprefix(part + separator), parts - Counter([part]), separator)
-        for part in parts
-        if text.startswith(part + separator)
+        _is_permutation(list(map(str.removeprefix, texts, row)), parts - Counter([row]))
+        for row in parts
+        if all(map(str.startswith, texts, row))
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from triplewire.broker import model
 from triplewire.spu.dataflow import functions, network, path_loading, paths, tables, unit
-from triplewire.spu.dataflow.operators import aggregate, group_reader, ranking, slicing, sums, totals
+from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, sums, totals
 from triplewire.spu.lookups import neighbors
 
 
@@ -21,7 +21,7 @@ def set_tiny_limits(monkeypatch):
         (group_reader, "_MIN_GROUP_SIZE_FOR_SUCCESSORS", 4),
         (totals, "_VALUES_PER_SUCCESSOR", 2),
         (group_reader, "_MAX_OPTIONAL_VALUES", 6),
-        (aggregate, "_MAX_GROUPS_TO_PRELOAD_TOTALS", 2),
+        (group_reader, "_MAX_GROUPS_LOADED_WITH_SUCCESSORS", 1),
         (model, "_MAX_SMALL_DELTA_QUADS", 4),
         (neighbors, "MAX_NEIGHBORS", 4),
         (neighbors, "_MAX_CACHED_TERMS", 100),

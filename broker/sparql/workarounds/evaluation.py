@@ -9,7 +9,8 @@ from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, St
 
 from triplewire.broker.wire.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
-from .functions import COUNT_DISTINCT_AGGREGATE, SORTED_JOIN_FUNCTION, DistinctCounter, join_sorted_parts
+from .choices import CHOICE_FUNCTIONS
+from .functions import COUNT_DISTINCT_AGGREGATE, DistinctCounter
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
     REGEX_FUNCTION,
@@ -25,12 +26,12 @@ from .registers import STORE_FUNCTION, create_register_functions
 from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
+    **CHOICE_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,
     REPLACEMENT_FUNCTION: convert_replacement,
     SORT_KEY_FUNCTION: compute_key_part,
-    SORTED_JOIN_FUNCTION: join_sorted_parts,
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,
 }

@@ -10,7 +10,6 @@ from triplewire.broker.sparql.tree import Expression, FunctionCall, Variable
 from .copies import OperandCopier
 
 COUNT_DISTINCT_AGGREGATE = NamedNode("urn:x-triplewire:count-distinct")
-SORTED_JOIN_FUNCTION = NamedNode("urn:x-triplewire:sorted-join")
 
 _FAILURE = NamedNode("urn:x-triplewire:failure")
 _COUNT_TEMPLATE = "COUNT( IF( ISIRI( {0} ) , 1 , 1 ) )"
@@ -76,10 +75,3 @@ def rewrite_group_concat(expression: Expression, copier: OperandCopier) -> None:
                 copier.rewrite(expression, "STR( {0} )", [expression])
             else:
                 copier.rewrite(argument, "STR( {0} )", [argument])
-
-
-def join_sorted_parts(text: object, marker: object, separator: object) -> Literal | None:
-    """Split a text at a marker, and join the sorted parts. Subscriptions use this to sort a GROUP_CONCAT."""
-    if isinstance(text, Literal) and isinstance(marker, Literal) and isinstance(separator, Literal) and marker.value:
-        return Literal(separator.value.join(sorted(text.value.split(marker.value))))
-    return None

@@ -15,15 +15,12 @@ from collections.abc import Mapping
 from operator import itemgetter
 
 from triplewire.broker.model import Row
-from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .group_reader import GroupReader, Groups
+from .groups import AggregatePlan, StoredAggregateGroup
 from .operator import Operator, OperatorInputs, RowWeights, add_weight
-from .totals import AggregatePlan, StoredAggregateGroup
 
-# The totals of this many groups are loaded with the initial results, which costs far less than one query for each.
-_MAX_GROUPS_TO_PRELOAD_TOTALS = 1024
 _BY_WEIGHT = itemgetter(1)
 
 
@@ -45,15 +42,11 @@ class AggregateOperator(Operator):
         return len(self._groups) + self._value_count
 
     def load(self, inputs: OperatorInputs) -> None:
-        """Let the store evaluate all groups. If there are many, the totals of each are read when it first changes."""
-        reader, groups = self._create_reader(inputs), None
-        needs_totals = self._plan.has_only_counts or self._plan.has_choices or self._has_optional_values
-        if reader.can_select_groups and not needs_totals:
-            groups = reader.read_rows(inputs.dataset)
-        if groups is None or len(groups) <= _MAX_GROUPS_TO_PRELOAD_TOTALS:
-            groups = reader.read_groups(None, inputs.dataset, with_optional_values=self._has_optional_values)
-            for group in groups.values():
-                self._fill_in_choices(group, None, inputs)
+        """Let the store evaluate all groups."""
+        reader = self._create_reader(inputs)
+        groups = reader.read_groups(None, inputs, with_optional_values=self._has_optional_values)
+        for group in groups.values():
+            self._fill_in_choices(group, None, inputs)
         self._groups = groups
         self._value_count = sum(group.stored_value_count for group in groups.values())
         self.rows.update((group.row, 1) for group in groups.values() if group.row is not None)
@@ -102,7 +95,7 @@ class AggregateOperator(Operator):
         if previous_rows:
             self._reader = self._reader or self._create_reader(inputs)
             read_groups = self._reader.read_groups(
-                list(previous_rows), inputs.dataset, with_optional_values=self._has_optional_values
+                list(previous_rows), inputs, with_optional_values=self._has_optional_values
             )
             for key, previous_row in previous_rows.items():
                 if key in read_groups:
@@ -125,18 +118,12 @@ class AggregateOperator(Operator):
         self, key: Row, group: StoredAggregateGroup, solutions: list[tuple[Row, int]], inputs: OperatorInputs
     ) -> bool:
         """Update a group's totals and its row. Return False if the totals do not give the row."""
-        if group.solution_count is None:
-            return False
+        if group.packed_totals:
+            self._plan.unpack(group)
         # Additions come first, so that no value appears to be the last one for a moment.
         for values, weight in sorted(solutions, key=_BY_WEIGHT, reverse=True):
             inputs.spend()
-            group.solution_count += weight
-            for totals, term in zip(group.running_totals, values, strict=True):
-                totals.add_or_remove_value(term, weight)
-                if not 0 <= totals.bound_value_count <= group.solution_count:
-                    raise InconsistentState
-        if group.solution_count < 0:
-            raise InconsistentState
+            group.add_solution(values, weight)
         has_row = group.solution_count or not self._key_count
         try:
             group.row = self._plan.compute_row(key, group, inputs.spend) if has_row else None

@@ -1,67 +1,154 @@
 """SAMPLE and GROUP_CONCAT, for which SPARQL leaves the choice of a value, or of an order, to the implementation.
 
-A new group's choices depend only on its values, and not on the order in which those arrived: the sample is the least,
-and the texts are sorted. An unchanged group thus has the same row after a restart, on every broker of a cluster, and in
-the background (`aligned_queries`). A sample then stays for as long as the group has it, even if lesser values arrive.
+Applications rely on a group's choices belonging together, as in `SAMPLE(?lat) SAMPLE(?lon)`. So the samples come from
+one solution, and the concatenations without DISTINCT list the solutions in one order.
+
+A new group's choices depend only on its solutions, and not on the order in which those arrived: the least solution is
+sampled, and the texts are sorted. An unchanged group thus has the same row after a restart, on every broker of a
+cluster, and in the background (`aligned_queries`). The samples then stay for as long as a solution has them, unless
+another solution binds more of the values.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.model import Term
+from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.workarounds.choices import BoundColumns, assign_sample_columns
+from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 from triplewire.spu.units.unit import StateUnavailable
 
-from .operator import Spend, spend_for_each
+from .operator import Spend, add_weight, spend_for_each
 
 _MAX_CONCATENATED_CHARS = 10_000_000  # a longer text is left to a reader process, whose memory is limited
 _CHARS_PER_STEP = 32
-_MAX_VALUES_TO_REPLACE_WITH_LEAST = 256
+_MAX_SOLUTIONS_TO_REPLACE_WITH_LEAST = 256
 
 
-def choose_sample(counts: dict[Term, int], previous: Term | None, spend: Spend) -> Term | None:
-    """Return the `previous` sample if it is among the values, or else another value, or None if there is none."""
-    if previous in counts:
-        return previous
-    if previous is not None and len(counts) > _MAX_VALUES_TO_REPLACE_WITH_LEAST:
-        return next(reversed(counts))  # the newest value needs no search, and is the last to expire
-    return min(spend_for_each(counts, spend), key=_make_sort_key, default=None)
+class Samples:
+    """The solutions of one group, reduced to the `arguments` of its SAMPLEs, which are positions in a solution."""
+
+    __slots__ = ("_arguments", "_chosen", "_counts")
+
+    def __init__(self, arguments: Sequence[int]) -> None:
+        self._arguments = arguments
+        self._counts: dict[BoundColumns, dict[Row, int]] = {}
+        self._chosen: dict[BoundColumns, Row] = {}
+
+    @property
+    def size(self) -> int:
+        """The number of stored values."""
+        return sum([len(bound) * len(counts) for bound, counts in self._counts.items()])
+
+    def add(self, solution: Row, weight: int) -> None:
+        """Add copies of a solution, or remove them if `weight` is negative. Raises InconsistentState."""
+        row = tuple([solution[argument] for argument in self._arguments])
+        bound = tuple([column for column, term in enumerate(row) if term is not None])
+        counts = self._counts.setdefault(bound, {})
+        if add_weight(counts, row, weight) < 0:
+            raise InconsistentState
+        if not counts:
+            del self._counts[bound]
+
+    def choose(self, previous: Mapping[int, Term | None], spend: Spend) -> dict[int, Term | None]:
+        """Return the sample of each argument that has one. `previous` has the samples that subscribers have."""
+        samples, chosen = {}, {}
+        for bound, columns in assign_sample_columns(self._counts):
+            wanted = {column: previous.get(self._arguments[column]) for column in columns}
+            row = chosen[bound] = self._choose_row(bound, wanted, spend)
+            samples |= {self._arguments[column]: row[column] for column in columns}
+        self._chosen = chosen
+        return samples
+
+    def _choose_row(self, bound: BoundColumns, previous: Mapping[int, Term | None], spend: Spend) -> Row:
+        """Return the row that was chosen before, or else the least of those that change the fewest samples."""
+        counts = self._counts[bound]
+        if (row := self._chosen.get(bound)) is not None and row in counts:
+            return row
+        if self._chosen and len(counts) > _MAX_SOLUTIONS_TO_REPLACE_WITH_LEAST:
+            return next(reversed(counts))  # the newest row needs no search, and is the last to expire
+        return min(
+            spend_for_each(counts, spend),
+            key=lambda row: (sum([row[column] != term for column, term in previous.items()]), _make_sort_key(row)),
+        )
 
 
-def _make_sort_key(term: Term) -> tuple[Any, ...]:
-    """Return a key for any term, which orders terms of one kind as MIN does."""
+def _make_sort_key(row: Row) -> tuple[Any, ...]:
+    """Return a key that orders single terms of one kind as MIN does, and longer rows by their texts."""
+    if len(row) > 1:
+        return tuple(map(str, row))
     try:
-        kind, value = to_order_key(term)
+        kind, value = to_order_key(row[0])
     except StoreEvaluationRequired:
-        return (True, str(term))
-    return (False, kind, value, str(term))
+        return (True, str(row[0]))
+    return (False, kind, value, str(row[0]))
 
 
-def concatenate(counts: Mapping[Term, int], separator: str, spend: Spend, *, is_distinct: bool) -> Literal | None:
-    """Join the sorted texts of some values, or return None if a value has no text.
+class Concatenations:
+    """The solutions of one group, reduced to the `arguments` of its GROUP_CONCATs without DISTINCT."""
+
+    __slots__ = ("_arguments", "_counts")
+
+    def __init__(self, arguments: Sequence[int]) -> None:
+        self._arguments = arguments
+        self._counts: dict[Row, int] = {}
+
+    @property
+    def size(self) -> int:
+        """The number of stored values."""
+        return len(self._arguments) * len(self._counts)
+
+    def add(self, solution: Row, weight: int) -> None:
+        """Add copies of a solution, or remove them if `weight` is negative. Raises InconsistentState."""
+        if add_weight(self._counts, tuple([solution[argument] for argument in self._arguments]), weight) < 0:
+            raise InconsistentState
+
+    def list_texts(self, spend: Spend) -> dict[int, list[tuple[str, int]]]:
+        """Return each argument's texts with their counts, in one order. Omit an argument if a value has no text."""
+        columns, arguments_with_texts = [], set()
+        for position, argument in enumerate(self._arguments):
+            texts = [_get_text(row[position]) for row in spend_for_each(self._counts, spend)]
+            columns.append([text or "" for text in texts])
+            if None not in texts:
+                arguments_with_texts.add(argument)
+        rows: list[Any] = sorted(zip(*columns, self._counts.values(), strict=True))
+        return {
+            argument: [(row[position], row[-1]) for row in rows]
+            for position, argument in enumerate(self._arguments)
+            if argument in arguments_with_texts
+        }
+
+
+def _get_text(term: Term | None) -> str | None:
+    return term.value if isinstance(term, (Literal, NamedNode)) else None
+
+
+def list_distinct_texts(values: Iterable[Term], spend: Spend) -> list[tuple[str, int]] | None:
+    """Return the sorted texts of a GROUP_CONCAT with DISTINCT, each with the count 1, or None if a value has no text.
 
     DISTINCT works as in the store (`broker/sparql/workarounds/functions.py`): it compares texts and languages.
+    """
+    texts: dict[Term | str, tuple[str, int]] = {}
+    for term in spend_for_each(values, spend):
+        if (text := _get_text(term)) is None:
+            return None
+        texts[term if isinstance(term, Literal) and term.language else text] = text, 1
+    return sorted(texts.values())
+
+
+def concatenate(texts: Sequence[tuple[str, int]], separator: str, spend: Spend) -> Literal:
+    """Join texts, each as often as its count says.
 
     Raises:
         StateUnavailable: The result would be too long.
     """
-    parts: list[tuple[str, int]] = []
-    distinct_keys = set()
-    for term, count in spend_for_each(counts.items(), spend):
-        if not isinstance(term, Literal | NamedNode):
-            return None
-        if not is_distinct:
-            parts.append((term.value, count))
-        elif (key := term if isinstance(term, Literal) and term.language else term.value) not in distinct_keys:
-            distinct_keys.add(key)
-            parts.append((term.value, 1))
-    length = sum([(len(text) + len(separator)) * count for text, count in parts])
+    length = sum([(len(text) + len(separator)) * count for text, count in texts])
     if length > _MAX_CONCATENATED_CHARS:
         raise StateUnavailable("a GROUP_CONCAT is too long")
     spend(length // _CHARS_PER_STEP)
-    texts = [(separator + text) * count for text, count in spend_for_each(sorted(parts), spend)]
-    return Literal("".join(texts)[len(separator) :])
+    parts = [(separator + text) * count for text, count in spend_for_each(texts, spend)]
+    return Literal("".join(parts)[len(separator) :])

@@ -22,15 +22,18 @@ from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.numbers import parse_count
 from triplewire.spu.term_order import StoreEvaluationRequired
 
+from .groups import AggregatePlan, StoredAggregateGroup
+from .operator import OperatorInputs
 from .sources import GroupedSource, format_variables
-from .sums import RunningSum
-from .totals import AggregatePlan, RunningTotals, StoredAggregateGroup, count_successors
+from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum
+from .totals import RunningTotals, count_successors
 
 Groups: TypeAlias = dict[Row, StoredAggregateGroup]  # by their keys
 
 _MAX_SELECTED_GROUPS = 1000  # with more, evaluating all groups is usually cheaper
 # A smaller group is read again whenever its minimum or maximum is removed.
 _MIN_GROUP_SIZE_FOR_SUCCESSORS = 256
+_MAX_GROUPS_LOADED_WITH_SUCCESSORS = 64  # each takes a query; the others read theirs when an extreme is removed
 _MAX_OPTIONAL_VALUES = 200_000  # for one argument; reading more would delay the initial results by seconds
 
 
@@ -41,9 +44,8 @@ class GroupReader:
         self._source = source
         self._plan = plan
         self._key_count = len(source.keys)
-        self._rows_query = self._build_query(source.calls or ["COUNT(*)"])
         self._totals_query = self._build_query([*source.calls, *plan.list_totals_expressions(source.arguments)])
-        analysis = analyze(self._rows_query)
+        analysis = analyze(self._build_query(source.calls or ["COUNT(*)"]))
         # The keys by whose values the store can select groups, with their positions.
         self._selectable_keys = {
             variable: position
@@ -57,42 +59,54 @@ class GroupReader:
         """Whether the store can evaluate some groups without all the others."""
         return bool(self._selectable_keys)
 
-    def read_rows(self, dataset: DatasetView) -> Groups:
-        """Read all groups without their totals."""
-        key_count, width = self._key_count, self._key_count + len(self._source.calls)
-        return {row[:key_count]: StoredAggregateGroup(row[:width]) for row in dataset.evaluate(self._rows_query).rows}
-
-    def read_groups(self, keys: Sequence[Row] | None, dataset: DatasetView, *, with_optional_values: bool) -> Groups:
+    def read_groups(self, keys: Sequence[Row] | None, inputs: OperatorInputs, *, with_optional_values: bool) -> Groups:
         """Read the groups with these keys, or all groups if `keys` is None.
 
         The result lacks the groups that have no solutions, and can include groups that were not requested. Its rows
         have stand-ins for SAMPLE and GROUP_CONCAT.
         """
         key_count, width = self._key_count, self._key_count + len(self._source.calls)
+        dataset = inputs.dataset
         rows = self._evaluate(self._totals_query, keys, dataset)
         groups = {row[:key_count]: self._plan.build_group(row[:width], row[width:]) for row in rows}
+        min_size = 0 if self._plan.needs_values or with_optional_values else MAX_FLOATS_SUMMED_BY_STORE
+        unpacked = {key: group for key, group in groups.items() if group.solution_count >= min_size}
+        for group in unpacked.values():
+            self._plan.unpack(group)
+        if self._plan.joint_arguments:
+            self._read_choices(groups, keys, dataset)
+        is_first_load = keys is None and not inputs.needs_large_reserves
         for position, name in enumerate(self._source.arguments):
-            totals_by_group = {key: group.running_totals[position] for key, group in groups.items()}
+            totals_by_group = {key: group.running_totals[position] for key, group in unpacked.items()}
             if any(totals.needs_values for totals in totals_by_group.values()):
                 self._read_values(name, totals_by_group, keys, dataset)
             elif with_optional_values and _are_values_worth_reading(totals_by_group.values()):
                 with suppress(RequestTooLarge):
                     self._read_values(name, totals_by_group, keys, dataset)
             self._read_floating_sums(name, totals_by_group, keys, dataset)
-            for key, totals in totals_by_group.items():
-                if totals.bound_value_count < _MIN_GROUP_SIZE_FOR_SUCCESSORS:
-                    continue
+            for rank, (key, totals) in enumerate(_list_large_groups(totals_by_group)):
                 if totals.value_counts is not None:
                     totals.prepare_totals()
-                elif len(self._selectable_keys) == key_count:
+                elif len(self._selectable_keys) == key_count and (
+                    rank < _MAX_GROUPS_LOADED_WITH_SUCCESSORS or not is_first_load
+                ):
                     self._read_successors(name, totals, key, dataset)
         return groups
+
+    def _read_choices(self, groups: Groups, keys: Sequence[Row] | None, dataset: DatasetView) -> None:
+        """Store the solutions among which SAMPLE and GROUP_CONCAT choose."""
+        names = [self._source.arguments[number] for number in self._plan.joint_arguments]
+        columns = list(dict.fromkeys([*self._source.keys, *names]))
+        positions = [columns.index(name) if name in names else None for name in self._source.arguments]
+        for row in self._evaluate(self._build_query(["COUNT(*)"], names), keys, dataset):
+            solution = tuple([None if position is None else row[position] for position in positions])
+            groups[row[: self._key_count]].add_to_choices(solution, parse_count(row[-1]))
 
     def _read_values(
         self, name: str, totals_by_group: Mapping[Row, RunningTotals], keys: Sequence[Row] | None, dataset: DatasetView
     ) -> None:
         rows_by_group: dict[Row, list[Row]] = {}
-        for row in self._evaluate(self._build_query(["COUNT(*)"], name), keys, dataset):
+        for row in self._evaluate(self._build_query(["COUNT(*)"], [name]), keys, dataset):
             rows_by_group.setdefault(row[: self._key_count], []).append(row)
         for key, rows in rows_by_group.items():
             totals_by_group[key].value_counts = self._count_values(name, rows)
@@ -102,17 +116,16 @@ class GroupReader:
     ) -> None:
         if any(totals.has_long_floating_sum for totals in totals_by_group.values()):
             for row in self._evaluate(self._build_query(RunningSum.floating_expressions(name)), keys, dataset):
-                with suppress(StoreEvaluationRequired):
-                    totals_by_group[row[: self._key_count]].running_sum = RunningSum.from_columns(
-                        row[self._key_count :]
-                    )
+                if (totals := totals_by_group.get(row[: self._key_count])) is not None:
+                    with suppress(StoreEvaluationRequired):
+                        totals.running_sum = RunningSum.from_columns(row[self._key_count :])
 
     def _read_successors(self, name: str, totals: RunningTotals, key: Row, dataset: DatasetView) -> None:
         """Store a group's next least or greatest values, which can replace a removed minimum or maximum."""
         limit = count_successors(totals.bound_value_count)
         for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
-            rows = self._evaluate(self._build_query(["COUNT(*)"], name, order), [key], dataset)
+            rows = self._evaluate(self._build_query(["COUNT(*)"], [name], order), [key], dataset)
             totals.set_extreme_values(function, self._count_values(name, rows))
 
     def _count_values(self, name: str, rows: Iterable[Row]) -> Counter[Term]:
@@ -120,9 +133,9 @@ class GroupReader:
         position = (*self._source.keys, name).index(name)
         return Counter({term: parse_count(row[-1]) for row in rows if (term := row[position]) is not None})
 
-    def _build_query(self, expressions: Iterable[str], further_key: str = "", order: str = "") -> Query:
+    def _build_query(self, expressions: Iterable[str], further_keys: Iterable[str] = (), order: str = "") -> Query:
         """Return a query whose columns are the keys, and then these aggregates."""
-        keys = format_variables(dict.fromkeys(filter(None, (*self._source.keys, further_key))))
+        keys = format_variables(dict.fromkeys((*self._source.keys, *further_keys)))
         names = unused_variable_names("total", self._source.used_names)
         projection = " ".join([keys, *(f"({expression} AS ?{next(names)})" for expression in expressions)])
         return replace(self._source.solutions, projection=projection).build(f"GROUP BY {keys} {order}" if keys else "")
@@ -137,5 +150,13 @@ class GroupReader:
         return dataset.evaluate(restricted, given, accepts_values).rows  # type: ignore[arg-type]  # selectable keys are always bound
 
 
+def _list_large_groups(totals_by_group: Mapping[Row, RunningTotals]) -> list[tuple[Row, RunningTotals]]:
+    """List the groups whose successors are worth storing, the largest first."""
+    large = [item for item in totals_by_group.items() if item[1].bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS]
+    return sorted(large, key=lambda item: -item[1].bound_value_count)
+
+
 def _are_values_worth_reading(all_totals: Collection[RunningTotals]) -> bool:
+    if all(totals.are_exact_sums for totals in all_totals):
+        return False
     return 0 < sum(totals.bound_value_count for totals in all_totals if totals.can_use_values) <= _MAX_OPTIONAL_VALUES

@@ -4,8 +4,8 @@ Counts, sums (`sums.py`), and the minimum and maximum (`ranked_window.py`) are u
 solutions. If that cannot be exact, as for values of several kinds, the aggregate is computed from the group's stored
 values. If those are not stored, `StoreEvaluationRequired` is raised, and the store evaluates the group.
 
-DISTINCT, SAMPLE and GROUP_CONCAT (`choices.py`) need the values. For other aggregates they are *optional*: the operator
-stores them only if the store cannot evaluate one group without the others, and can drop them at any time.
+An aggregate with DISTINCT needs the values. For other aggregates they are *optional*: the operator stores them only if
+the store cannot evaluate one group without the others, and can drop them at any time.
 """
 
 from __future__ import annotations
@@ -13,19 +13,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from itertools import chain
 
 from pyoxigraph import Literal
 
-from triplewire.broker.model import Row, Term
+from triplewire.broker.model import Term
 from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.numbers import parse_count
 from triplewire.spu.row_queries import aggregate_values
 from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
-from .choices import choose_sample, concatenate
 from .operator import Spend, spend_for_each
 from .ranked_window import RankedWindow, WindowSpec
 from .sources import GROUP_CONCAT, SAMPLE
@@ -35,13 +32,11 @@ _SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN"
 _EXTREME_WINDOWS = {name: WindowSpec((name == "MAX",), 0, 1, is_distinct=True) for name in _MIN_MAX_FUNCTIONS}
 _MIN_SUCCESSOR_COUNT = 64
 _VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS = 8, 2048
-_CHARS_PER_STORED_VALUE = 200  # a concatenation counts toward the limits on state by its length
 _DISTINCT = " DISTINCT"
 _COUNT_DISTINCT = f"COUNT{_DISTINCT}"
 _DISTINCT_SUM_FUNCTIONS = frozenset(name + _DISTINCT for name in _SUM_FUNCTIONS)
-_CONCAT_FUNCTIONS = frozenset({GROUP_CONCAT, GROUP_CONCAT + _DISTINCT})
-_CHOOSING_FUNCTIONS = _CONCAT_FUNCTIONS | {SAMPLE}
-_FUNCTIONS_OF_VALUES = _DISTINCT_SUM_FUNCTIONS | _CHOOSING_FUNCTIONS | {_COUNT_DISTINCT}
+DISTINCT_GROUP_CONCAT = GROUP_CONCAT + _DISTINCT
+FUNCTIONS_OF_VALUES = _DISTINCT_SUM_FUNCTIONS | {_COUNT_DISTINCT, DISTINCT_GROUP_CONCAT}
 
 
 def name_aggregate_function(call: FunctionCall) -> str:
@@ -107,12 +102,17 @@ class RunningTotals:
     @property
     def needs_values(self) -> bool:
         """Whether an aggregate cannot be maintained without `value_counts`."""
-        return not self.functions.isdisjoint(_FUNCTIONS_OF_VALUES)
+        return not self.functions.isdisjoint(FUNCTIONS_OF_VALUES)
 
     @property
     def can_use_values(self) -> bool:
         """Whether `value_counts` can spare an evaluation by the store."""
-        return self.functions != {"COUNT"}
+        return not self.functions <= {"COUNT", SAMPLE, GROUP_CONCAT}
+
+    @property
+    def are_exact_sums(self) -> bool:
+        """Whether the totals are only counts, and sums of integers and decimals, which need no values."""
+        return self.running_sum is not None and self.functions.isdisjoint(_MIN_MAX_FUNCTIONS)
 
     @property
     def stored_value_count(self) -> int:
@@ -241,117 +241,3 @@ def running_totals_expressions(functions: frozenset[str], name: str) -> list[str
     if functions & _MIN_MAX_FUNCTIONS:
         expressions += [f"COUNT(DISTINCT {literal_kind_expression(name)})", f"MIN(?{name})", f"MAX(?{name})"]
     return expressions
-
-
-@dataclass(slots=True, eq=False)
-class StoredAggregateGroup:
-    """The stored state of one group.
-
-    Attributes:
-        row: The group's keys and aggregates, or None if the group has no row.
-        solution_count: The number of the group's solutions, or None if only the row has been loaded.
-        running_totals: The totals of each argument of the aggregates. Empty if only the row has been loaded.
-        concatenated_chars: The length of the row's values of GROUP_CONCAT.
-    """
-
-    row: Row | None = None
-    solution_count: int | None = None
-    running_totals: tuple[RunningTotals, ...] = ()
-    concatenated_chars: int = 0
-
-    @property
-    def stored_value_count(self) -> int:
-        """The number of single values that the totals store."""
-        count = sum([totals.stored_value_count for totals in self.running_totals])
-        return count + self.concatenated_chars // _CHARS_PER_STORED_VALUE
-
-    def drop_optional_values(self) -> None:
-        """Drop the values that no aggregate needs."""
-        for totals in self.running_totals:
-            if not totals.needs_values:
-                totals.value_counts = None
-
-
-class AggregatePlan:
-    """The running totals that some aggregates need, and the columns through which the store provides them.
-
-    `calls` has the name of each function, and the number of its argument or None for `*`. `separators` has an
-    entry for each call, which only GROUP_CONCAT uses.
-    """
-
-    def __init__(self, calls: tuple[tuple[str, int | None], ...], separators: tuple[str, ...]) -> None:
-        self._calls = calls
-        self._separators = separators
-        self._choosing_positions = [at for at, (function, _) in enumerate(calls) if function in _CHOOSING_FUNCTIONS]
-        self.has_choices = bool(self._choosing_positions)
-        self.has_only_counts = all(function == "COUNT" for function, _ in calls)
-        self.stores_values = any(function in _FUNCTIONS_OF_VALUES | _MIN_MAX_FUNCTIONS for function, _ in calls)
-        self._functions_by_argument = [
-            frozenset(function for function, argument in calls if argument == number)
-            for number in sorted({argument for _, argument in calls if argument is not None})
-        ]
-        self._column_counts = [len(running_totals_expressions(names, "")) for names in self._functions_by_argument]
-
-    def list_totals_expressions(self, argument_names: Iterable[str]) -> list[str]:
-        """Return the aggregates that give a group's size and its running totals."""
-        expressions = map(running_totals_expressions, self._functions_by_argument, argument_names)
-        return ["COUNT(*)", *chain.from_iterable(expressions)]
-
-    def build_group(self, row: Row, totals_row: Row) -> StoredAggregateGroup:
-        """Create a group from its row, and from the store's values for `list_totals_expressions`."""
-        size, *remaining = totals_row
-        totals = []
-        for functions, count in zip(self._functions_by_argument, self._column_counts, strict=True):
-            totals.append(RunningTotals.from_result_columns(functions, remaining[:count]))
-            del remaining[:count]
-        return StoredAggregateGroup(row, parse_count(size), tuple(totals))
-
-    def empty_group(self, *, has_optional_values: bool = False) -> StoredAggregateGroup:
-        """Create the stored state of a group that has no solutions."""
-        totals = [
-            RunningTotals(names, has_optional_values=has_optional_values) for names in self._functions_by_argument
-        ]
-        return StoredAggregateGroup(None, 0, tuple(totals))
-
-    def compute_row(self, key: Row, group: StoredAggregateGroup, spend: Spend) -> Row:
-        """Compute a group's row from its totals and values, with the samples of its current row if those are valid.
-
-        Raises:
-            StoreEvaluationRequired: The totals do not give the row, and the values are not stored.
-        """
-        size = group.solution_count
-        if size is None:
-            raise StoreEvaluationRequired
-        row = list(key)
-        for function, argument in self._calls:
-            if argument is None or function in _CHOOSING_FUNCTIONS:
-                row.append(Literal(size))
-                continue
-            totals = group.running_totals[argument]
-            try:
-                row.append(totals.compute_aggregate(function, size))
-            except StoreEvaluationRequired:
-                row.append(totals.compute_from_values(function, spend))
-        return self.fill_in_choices(row, group, group.row, spend) if self.has_choices else tuple(row)
-
-    def fill_in_choices(
-        self, row: Sequence[Term | None], group: StoredAggregateGroup, previous_row: Row | None, spend: Spend
-    ) -> Row:
-        """Return a group's row with the values of SAMPLE and GROUP_CONCAT in the place of their stand-ins."""
-        values, group.concatenated_chars = list(row), 0
-        for position in self._choosing_positions:
-            (function, argument), column = self._calls[position], position - len(self._calls)
-            assert argument is not None, "only COUNT takes `*`"
-            totals = group.running_totals[argument]
-            assert totals.value_counts is not None, "these aggregates need the values"
-            if function == SAMPLE:
-                values[column] = choose_sample(
-                    totals.value_counts, previous_row[column] if previous_row else None, spend
-                )
-            elif totals.bound_value_count == group.solution_count:
-                separator, is_distinct = self._separators[position], function != GROUP_CONCAT
-                text = values[column] = concatenate(totals.value_counts, separator, spend, is_distinct=is_distinct)
-                group.concatenated_chars += 0 if text is None else len(text.value)
-            else:
-                values[column] = None  # aggregating an unbound value is an error
-        return tuple(values)

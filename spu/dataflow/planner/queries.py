@@ -139,8 +139,9 @@ class _QueryPlanner(GroupPlanner):
         select = self.parsed.syntax_tree
         # SPARQL does not promise that the order of a sub-SELECT survives. But it does in Oxigraph, and applications
         # rely on that, for example to concatenate values in order. The operators would choose regardless of it.
-        if self._arbitrary_choice and any(part.order_by for part in self._selects if part is not select):
-            raise UnsupportedQuery(f"{self._arbitrary_choice} in a query that has a sub-SELECT with ORDER BY")
+        for part in self._selects:
+            if (choice := _name_arbitrary_choice(part)) and _has_ordered_sub_select(part):
+                raise UnsupportedQuery(f"{choice} over a sub-SELECT with ORDER BY")
         if select.form == "SELECT":
             if not self._columns and not self.create_source(None, Context()).graphs.is_single_graph:
                 # The store then adds an unbound column (`broker/sparql/workarounds/datasets.py`).
@@ -214,7 +215,7 @@ class _QueryPlanner(GroupPlanner):
         solutions = self._plan_where(select, context)
         fragment = solutions.fragment
         if select.is_aggregate:
-            grouping = _find_grouping(select, with_sort_keys=self._is_ranking(select))
+            grouping = find_grouping(select, with_sort_keys=self._is_ranking(select))
             total, total_scope = self._extract_overall_aggregate(fragment, grouping)
             self._add_aggregates(solutions, grouping)
             fragment.items += total
@@ -241,7 +242,8 @@ class _QueryPlanner(GroupPlanner):
         Without LIMIT or OFFSET, only the initial results have an order, which usually comes from the store. But the
         store cannot sort rows that it would not have chosen.
         """
-        return bool(select.order_by and (select.has_limit_or_offset or self._arbitrary_choice))
+        sorts_chosen_rows = self._arbitrary_choice and select is self.parsed.syntax_tree
+        return bool(select.order_by and (select.has_limit_or_offset or sorts_chosen_rows))
 
     def _extract_overall_aggregate(
         self, fragment: Fragment, grouping: Grouping
@@ -434,6 +436,10 @@ def _name_arbitrary_choice(select: tree.Select) -> str:
     return "REDUCED" if select.reduced else min(select.functions_outside_where & CHOOSING_AGGREGATES, default="")
 
 
+def _has_ordered_sub_select(select: tree.Select) -> bool:
+    return any(isinstance(node, tree.Select) and node.order_by for node in tree.walk(select.where))
+
+
 def _find_window(solutions: _Solutions) -> WindowSpec:
     select = solutions.source.select
     if not solutions.can_feed_row_stage:
@@ -450,7 +456,8 @@ def _estimate_row_count(window: WindowSpec) -> int:
     return min(window.end - window.start, _ESTIMATED_OPERATOR_ROWS)
 
 
-def _find_grouping(select: tree.Select, *, with_sort_keys: bool) -> Grouping:
+def find_grouping(select: tree.Select, *, with_sort_keys: bool) -> Grouping:
+    """Return the keys and the aggregates of a SELECT. Raises UnsupportedQuery."""
     if select.star_text_span is not None:
         raise UnsupportedQuery("SELECT * with aggregates")
     keys: list[tuple[str, tree.Expression | None]] = []

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import closing
 from random import Random
 
 import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, triggers
+from support.choice_oracles import create_choice_oracle
 from support.clocked import ANALYSE, PROLOGUE
 from support.counting_core import CountingCore
 from support.examples import examples
@@ -24,6 +26,8 @@ QUERIES = [
     "SELECT ?o { { SELECT (SAMPLE(DISTINCT ?x) AS ?o) { ?x :by ?s } GROUP BY ?s } ?o :v ?v }",
     "SELECT ?s (MD5(GROUP_CONCAT(DISTINCT ?o)) AS ?hash) { ?o :by ?s } GROUP BY ?s ORDER BY DESC(SAMPLE(?o)) LIMIT 3",
     "SELECT (GROUP_CONCAT(?v) AS ?none) (SAMPLE(?v) AS ?unbound) { ?o :missing ?v }",
+    "SELECT ?s (SAMPLE(?v) AS ?a) (SAMPLE(?o) AS ?b) (SAMPLE(?no) AS ?c) { ?o :by ?s ; :v ?v } GROUP BY ?s",
+    "SELECT ?s (GROUP_CONCAT(?v) AS ?a) (GROUP_CONCAT(?o) AS ?b) { ?o :by ?s ; :v ?v } GROUP BY ?s",
     "select reduced ?s { ?o :by ?s ; :v ?v }",
     "SELECT ?o { ?o :v ?v } LIMIT 3",
 ]
@@ -75,6 +79,81 @@ def test_store_gives_the_initial_results_of_the_operators_for_generated_concaten
             continue
         if find_label(text) != "whole":
             assert core.store.evaluate(align_choices(ANALYSE(Query(PROLOGUE + text)))).bag() == first.delta.added, text
+
+
+PAIRS = "SELECT ({0}(?n) AS ?names) ({0}(?v) AS ?values) {{ ?s :in ?room ; :name ?n ; :v ?v }} GROUP BY ?room"
+
+
+@pytest.mark.parametrize("limits", [{}, {"state_rows_per_query": 1}], ids=["incremental", "full"])
+@pytest.mark.parametrize(
+    ("function", "before", "after"),
+    [
+        ("SAMPLE", ["boiler", "80"], ["boiler", "81"]),
+        ("GROUP_CONCAT", ["boiler fridge", "80 4"], ["boiler fridge", "81 4"]),
+    ],
+)
+def test_name_stays_with_its_value(function, before, after, limits):
+    with closing(LimitedCore(**limits)) as core:
+        core.update("INSERT DATA { :a :in :lab ; :name 'boiler' ; :v 80 . :b :in :lab ; :name 'fridge' ; :v 4 }")
+        results = core.start(PAIRS.format(function))
+        assert [[term.value for term in row] for row in results.rows] == [before]
+        core.update("DELETE DATA { :a :v 80 } ; INSERT DATA { :a :v 81 }")
+        assert [[term.value for term in row] for row in results.rows] == [after]
+        assert (core.get_label(results) == "whole") == bool(limits)
+
+
+VALUES = [
+    "1",
+    "2.5",
+    "1e0",
+    "10",
+    "''",
+    "'a b'",
+    r"'a\tb\n'",
+    "'a'@en",
+    ":x",
+    ":y",
+    "true",
+    "[]",
+    "<<( :x :p 'a b' )>>",
+]
+
+
+@pytest.mark.hypothesis
+def test_choices_of_a_group_belong_together_in_the_operators_and_in_the_store():
+    for rng in map(Random, range(examples(200))):
+        calls = ["SAMPLE(?a)", "SAMPLE(?b)", "GROUP_CONCAT(?b)", "GROUP_CONCAT(?s)"]
+        calls += rng.sample(
+            ["SAMPLE(?s)", "SAMPLE(?a + 1)", "GROUP_CONCAT(?a)", "GROUP_CONCAT(DISTINCT ?a)", "MAX(?s)"], 2
+        )
+        columns = " ".join(f"({call} AS ?c{at})" for at, call in enumerate(rng.sample(calls, len(calls))))
+        text = f"SELECT ?g {columns} {{ ?s :in ?g OPTIONAL {{ ?s :a ?a }} OPTIONAL {{ ?s :b ?b }} }} GROUP BY ?g"
+        analysis = ANALYSE(Query(PROLOGUE + text))
+        oracle = create_choice_oracle(analysis)
+        with closing(LimitedCore()) as core:
+            for _ in range(6):
+                core.update(replace_random_subject(rng))
+            results = core.start(text, rng.choice([None, []]))
+            assert core.store.evaluate(align_choices(analysis)).bag() == results.rows, text
+            old_rows = Counter()
+            for _ in range(8):
+                assert oracle.accepts(old_rows, results.rows, core.store), text
+                old_rows = results.rows
+                core.update(replace_random_subject(rng))
+            assert core.get_label(results) == "grouped"
+
+
+def replace_random_subject(rng):
+    subject = f":s{rng.randrange(6)}"
+    values = "".join(f" ; :{name} {rng.choice(VALUES)}" for name in "ab" if rng.random() < 0.75)
+    return f"DELETE WHERE {{ {subject} ?p ?o }} ; INSERT DATA {{ {subject} :in :g{rng.randrange(2)}{values} }}"
+
+
+@pytest.mark.parametrize("function", ["SAMPLE", "GROUP_CONCAT"])
+def test_rewrite_of_many_choices_stays_within_the_limits(function):
+    columns = " ".join(f"({function}(?v{' + 1' * (number % 2)}) AS ?c{number})" for number in range(60))
+    query = align_choices(ANALYSE(Query(f"{PROLOGUE}SELECT {columns} {{ :o1 :v ?v }}")))
+    assert [term.value for term in CountingCore(READINGS).store.evaluate(query).rows[0]] == ["7", "8"] * 30
 
 
 def test_trigger_runs_once_for_each_concatenation_even_in_the_background():
