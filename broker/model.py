@@ -263,6 +263,10 @@ class HistoryEditRequest:
 class OffloadedWork(Protocol):
     """A slow task, such as a query evaluation, that the core thread hands to a background thread."""
 
+    @property
+    def is_short(self) -> bool:
+        """Whether the task has a short time limit, and so should not wait for long tasks."""
+
     def run(self) -> None:
         """Do the work. This method never raises."""
 
@@ -605,6 +609,14 @@ QuadMatcher: TypeAlias = (
 )
 
 
+class SnapshotPurpose(Enum):
+    """The work for which a snapshot of the dataset is taken."""
+
+    FIRST_RESULTS = "first results"
+    TRIAL = "trial"  # the same, but a query that is not short raises EvaluationTooSlow
+    REEVALUATION = "reevaluation"  # can repeat without end, and so runs at a low priority
+
+
 class DatasetView(Protocol):
     """The read-only view of the store against which the queries of subscriptions are evaluated.
 
@@ -619,6 +631,9 @@ class DatasetView(Protocol):
 
         Only stores that report the exact quads of each write have one.
         """
+
+    def try_check_query(self, query: Query) -> bool:
+        """Return True if the store accepts a query, or False if only an evaluation can tell. Raises RequestError."""
 
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False

@@ -7,6 +7,7 @@ from collections import Counter
 
 from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import BindingsDelta, Query, Row
+from triplewire.broker.sparql.texts import summarize_query
 from triplewire.broker.telemetry import metrics
 
 log = logging.getLogger("triplewire.spu.mistakes")
@@ -28,6 +29,6 @@ def report_mistake(query: Query) -> None:
     """Log and count that a query has raised InconsistentState."""
     metrics.SUBSCRIPTION_MISTAKES.inc()
     log.error(
-        "a change removed a row that was not there, so the query is evaluated again; please report this bug: %.2000s",
-        " ".join(query.sparql.split()),
+        "a change removed a row that was not there, so the query is evaluated again; please report this bug: %s",
+        summarize_query(query.sparql, 2000),
     )

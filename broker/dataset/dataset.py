@@ -97,6 +97,8 @@ class Dataset:
         self._maintenance_lock = threading.Lock()
         self._file_check_lock = threading.Lock()
         self._background_read_lock = threading.Lock()
+        # These get each delta before it is written, even if the write then fails. Any thread may remove one.
+        self.pre_write_listeners: set[Callable[[QuadDelta], None]] = set()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
         self.store_lock = self._store_holder.store_lock
         self.deleted_quad_tracker = deleted_quad_tracker
@@ -219,6 +221,8 @@ class Dataset:
 
     def _write_and_notify(self, delta: QuadDelta, write: Callable[[], None]) -> None:
         """Call `write` to apply a delta, and pass the delta to the digests, a running compaction and the listeners."""
+        for listener in self.pre_write_listeners.copy():
+            listener(delta)
         with self.graph_digests.track_write(delta):
             with self._store_holder.write_lock:
                 write()

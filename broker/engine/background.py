@@ -19,13 +19,19 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 
-from triplewire.broker.errors import BrokerError, CannotRunOnCore, ShuttingDown, SubscribeCancelled, TooManyRequests
+from triplewire.broker.errors import (
+    BrokerError,
+    CannotRunOnCore,
+    EvaluationTooSlow,
+    ShuttingDown,
+    SubscribeCancelled,
+    TooManyRequests,
+)
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
@@ -36,11 +42,13 @@ from triplewire.broker.model import (
     OffloadedWork,
     QuadDelta,
     Query,
+    SnapshotPurpose,
     SubscribeRequest,
     SubscriberId,
     Subscription,
 )
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.sparql.texts import summarize_query
 from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.units.naive import NaiveSpu
@@ -52,6 +60,7 @@ from .background_tasks import (
     SnapshotFactory,
     SnapshotStore,
 )
+from .backlog import EvaluationBacklog
 from .query_group import BackgroundQueryGroup, QueryGroup
 from .result_cache import CachedResults
 from .subscriptions import SubscriptionRegistry
@@ -83,7 +92,7 @@ class BackgroundQueryCoordinator:
         store: The store that provides snapshots.
         subscriptions: The core's registry of subscriptions.
         timeout_s: The time limit for evaluating one query.
-        max_concurrent_tasks: The maximum number of tasks that run at the same time.
+        max_concurrent_tasks: The maximum number of tasks that run at the same time, besides one trial.
         clock: The monotonic clock for the delays before a query returns to the core, in seconds.
     """
 
@@ -100,11 +109,12 @@ class BackgroundQueryCoordinator:
         self._subscriptions = subscriptions
         self._timeout_s = timeout_s
         self._max_concurrent_tasks = max_concurrent_tasks
-        self._evaluation_backlog: deque[SubscribeRequest | BackgroundQueryGroup] = deque()
+        self._evaluation_backlog = EvaluationBacklog()
         # The running tasks, each with the function that handles its results; and the same tasks by kind.
         self._result_handlers_by_task: dict[OffloadedWork, Callable[[], None]] = {}
         self._initial_results_tasks: set[InitialResultsTask] = set()
         self._full_evaluation_tasks: set[FullEvaluationTask] = set()
+        self._trial_task: InitialResultsTask | None = None
         # By spuid: the requests that have no response yet, the tasks for which changes are deferred, and the results
         # of the subscriptions that are returning to the core.
         self._pending_subscribe_requests: dict[str, SubscribeRequest] = {}
@@ -119,12 +129,8 @@ class BackgroundQueryCoordinator:
 
     def collect_messages_and_tasks(self) -> FollowUp | None:
         """Start waiting evaluations, and return the messages, responses and tasks created since the last call."""
-        while self._evaluation_backlog and len(self._result_handlers_by_task) < self._max_concurrent_tasks:
-            entry = self._evaluation_backlog.popleft()
-            if isinstance(entry, SubscribeRequest):
-                self._start_queued_subscription(entry)
-            elif entry.subscriptions_by_instance:
-                self._start_full_evaluation([entry], self._take_current_snapshot)
+        if self._evaluation_backlog:
+            self._start_waiting_evaluations()
         if not (self._outgoing_subscriber_messages or self._subscribe_responses or self._tasks_to_start):
             return None
         results = FollowUp(
@@ -137,6 +143,23 @@ class BackgroundQueryCoordinator:
         self._tasks_to_start = []
         self._new_tasks_by_snapshot = {}
         return results
+
+    @property
+    def _free_thread_count(self) -> int:
+        """The number of further tasks that can run at once. It is negative while tasks wait for a thread."""
+        return self._max_concurrent_tasks - len(self._result_handlers_by_task) + (self._trial_task is not None)
+
+    def _start_waiting_evaluations(self) -> None:
+        while self._evaluation_backlog and self._free_thread_count > 0:
+            entry = self._evaluation_backlog.pop_oldest()
+            if isinstance(entry, list):
+                for request in entry:
+                    self._start_subscription(request, SnapshotPurpose.FIRST_RESULTS)
+            elif entry.subscriptions_by_instance:
+                self._start_full_evaluation([entry], partial(self._take_current_snapshot, entry))
+        while self._trial_task is None and (requests := self._evaluation_backlog.pop_for_trial()):
+            for request in requests:
+                self._start_subscription(request, SnapshotPurpose.TRIAL)
 
     def finish_task(self, task: OffloadedWork) -> None:
         """Turn the results or the error of a finished background evaluation into messages for its subscribers."""
@@ -166,29 +189,45 @@ class BackgroundQueryCoordinator:
         return len(self._evaluation_backlog) + len(self._result_handlers_by_task)
 
     def _list_waiting_subscriptions(self) -> list[Subscription]:
-        groups = [entry for entry in self._evaluation_backlog if isinstance(entry, BackgroundQueryGroup)]
+        groups = self._evaluation_backlog.list_groups()
         groups += [group for task in self._full_evaluation_tasks for group in task.query_groups]
         subscriptions = [subscription for group in groups for subscription in group.subscriptions]
         for task in self._initial_results_tasks:
             subscriptions += task.waiting_subscriptions
         return subscriptions
 
-    def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
+    def _take_current_snapshot(self, group: BackgroundQueryGroup, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
-        return self._store.take_snapshot(check)
+        purpose = SnapshotPurpose.FIRST_RESULTS if group.spu.stored_results is None else SnapshotPurpose.REEVALUATION
+        return self._store.take_snapshot(check, None, purpose)
 
     # --- subscribing and unsubscribing --------------------------------------------------------------------------
 
-    def subscribe(self, request: SubscribeRequest) -> None:
-        """Queue a subscribe request, so that its initial results are evaluated in the background."""
-        self._evaluation_backlog.append(request)
+    def try_share_evaluation(
+        self, request: SubscribeRequest, group: QueryGroup, instance: QueryTemplateInstance
+    ) -> bool:
+        """Let a request wait for an evaluation of its query that is running or queued. Return whether there is one."""
+        if self._find_initial_results_task(group, instance) is not None:
+            self._start_subscription(request, SnapshotPurpose.FIRST_RESULTS)
+        elif request.query in self._evaluation_backlog:
+            self._evaluation_backlog.add_request(request)
+        else:
+            return False
+        return True
 
-    def _start_queued_subscription(self, request: SubscribeRequest) -> None:
+    def subscribe(self, request: SubscribeRequest, *, needs_trial: bool) -> None:
+        """Queue a subscribe request, so that its initial results are evaluated in the background.
+
+        With `needs_trial`, the query may well be short, and is tried briefly while all evaluators are busy.
+        """
+        self._evaluation_backlog.add_request(request, needs_trial=needs_trial)
+
+    def _start_subscription(self, request: SubscribeRequest, purpose: SnapshotPurpose) -> None:
         resume, query = request.resume_point, request.query
         try:
             self._subscriptions.check_capacity(request.subscriber, resume.spuid if resume is not None else None)
             group, instance = self._subscriptions.find_or_create_query_group(query)
-            task = self._ensure_initial_results_task(group, instance, query)
+            task = self._ensure_initial_results_task(group, instance, query, purpose)
         except BrokerError as error:
             self._subscribe_responses.append((request, error))
             return
@@ -209,18 +248,14 @@ class BackgroundQueryCoordinator:
 
     def remove_subscriber(self, subscriber: SubscriberId) -> None:
         """Fail a closed connection's queued subscribe requests, and cancel the evaluations that only it needed."""
-        for entry in list(self._evaluation_backlog):
-            if isinstance(entry, SubscribeRequest) and entry.subscriber == subscriber:
-                self._evaluation_backlog.remove(entry)
-                self._subscribe_responses.append((entry, _connection_closed_error()))
+        for request in self._evaluation_backlog.remove_requests(lambda request: request.subscriber == subscriber):
+            self._subscribe_responses.append((request, _connection_closed_error()))
         self.cancel_unneeded_tasks()
 
     def drop_cancelled_subscribes(self) -> None:
         """Fail the subscribe requests that their clients have cancelled, and stop what only they needed."""
-        for entry in list(self._evaluation_backlog):
-            if isinstance(entry, SubscribeRequest) and entry.is_cancelled:
-                self._evaluation_backlog.remove(entry)
-                self._subscribe_responses.append((entry, SubscribeCancelled()))
+        for request in self._evaluation_backlog.remove_requests(lambda request: request.is_cancelled):
+            self._subscribe_responses.append((request, SubscribeCancelled()))
         for spuid, request in list(self._pending_subscribe_requests.items()):
             if request.is_cancelled:
                 self._respond_to_subscribe(spuid, SubscribeCancelled())
@@ -266,19 +301,9 @@ class BackgroundQueryCoordinator:
     def prefer_background_for(self, group: QueryGroup) -> AbstractContextManager[None]:
         """Return a context in which the store may leave a group's initial results to the background without trying.
 
-        It may not while the evaluators are busy, because a short query would then wait for other clients' long ones.
+        A query that needs full evaluation is tried even if its cost is unknown, because writes will evaluate it too.
         """
-        is_free = not self._evaluation_backlog and len(self._result_handlers_by_task) < self._max_concurrent_tasks
-        if is_free and group.spu.can_load_results_in_background:
-            return self._store.decline_slow_queries()
-        return nullcontext()
-
-    def is_loading_results_for(self, group: QueryGroup, instance: QueryTemplateInstance) -> bool:
-        """Check whether a background task is still evaluating the initial results of the query `instance`.
-
-        Until the task ends, the SPU cannot provide those results.
-        """
-        return self._find_initial_results_task(group, instance) is not None
+        return self._store.decline_slow_queries(include_unknown=group.spu.can_load_results_in_background)
 
     def defer_change_while_loading(self, subscription: Subscription, change: BindingsDelta) -> bool:
         """Merge a change into the subscription's initial results if they are still loading. Return whether they are."""
@@ -297,7 +322,7 @@ class BackgroundQueryCoordinator:
         return None
 
     def _ensure_initial_results_task(
-        self, group: QueryGroup, instance: QueryTemplateInstance, query: Query
+        self, group: QueryGroup, instance: QueryTemplateInstance, query: Query, purpose: SnapshotPurpose
     ) -> InitialResultsTask | None:
         """Return the task that evaluates a query's initial results, and start one if there is none.
 
@@ -318,9 +343,12 @@ class BackgroundQueryCoordinator:
                 group.spu,
                 instance=instance,
                 query_clock=clock,
-                take_snapshot=self._store.take_snapshot,
+                take_snapshot=lambda check: self._store.take_snapshot(check, None, purpose),
                 timeout_s=self._timeout_s,
             )
+            if purpose is SnapshotPurpose.TRIAL:
+                task.is_short = True
+                self._trial_task = task
             self._initial_results_tasks.add(task)
             self._result_handlers_by_task[task] = partial(self._finish_initial_results_task, task)
             self._tasks_to_start.append(task)
@@ -344,9 +372,27 @@ class BackgroundQueryCoordinator:
             for subscription in task.waiting_subscriptions
             if self._loading_task_by_subscription.get(subscription.spuid) is task
         ]
+        if task is self._trial_task:
+            subscriptions = self._end_trial(task, subscriptions)
         if subscriptions:
             self._deliver_initial_results(task, subscriptions)
         task.resume_query_clock()
+
+    def _end_trial(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> list[Subscription]:
+        """If a trial was too slow, queue its subscribe requests again. Return the subscriptions that remain."""
+        self._trial_task = None
+        was_too_slow = isinstance(task.error, EvaluationTooSlow)
+        if subscriptions:
+            self._evaluation_backlog.record_trial(subscriptions[0].query, was_too_slow=was_too_slow)
+        remaining = []
+        for subscription in subscriptions:
+            if was_too_slow and subscription.spuid in self._pending_subscribe_requests:
+                self._evaluation_backlog.add_request(self._pending_subscribe_requests.pop(subscription.spuid))
+                self._subscriptions.end_if_exists(subscription.spuid)
+            else:
+                remaining.append(subscription)
+        self.cancel_unneeded_tasks()
+        return remaining
 
     def _deliver_initial_results(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> None:
         try:
@@ -356,7 +402,7 @@ class BackgroundQueryCoordinator:
         except CannotRunOnCore as error:  # the state is too large, or the core cannot apply the deferred changes
             if isinstance(error, InconsistentState):
                 report_mistake(subscriptions[0].query)
-            for group in self._move_subscriptions_to_background(subscriptions, None):
+            for group in self._move_subscriptions_to_background(subscriptions, None, error):
                 group.request_evaluation()
             return
         except BrokerError as error:
@@ -388,27 +434,29 @@ class BackgroundQueryCoordinator:
         """Evaluate a query whose subscribers have the wrong rows in `entry`, and send them the difference."""
         delivered = Bindings(entry.results.vars, tuple(entry.results.added.elements()))
         subscriptions = list(entry.group.subscriptions_of_instance(entry.instance))
-        for group in self._move_subscriptions_to_background(subscriptions, delivered):
+        for group in self._move_subscriptions_to_background(subscriptions, delivered, InconsistentState()):
             group.request_evaluation()
         self.cancel_unneeded_tasks()
 
     # --- slow changes -------------------------------------------------------------------------------------------
 
     def move_to_background(
-        self, group: QueryGroup, instances: Iterable[QueryTemplateInstance], undo: QuadDelta | None = None
+        self, group: QueryGroup, reasons: Mapping[QueryTemplateInstance, BrokerError], undo: QuadDelta | None = None
     ) -> list[BackgroundQueryGroup]:
         """Move the subscriptions to some of a group's queries, which are too slow for the core, to the background.
 
-        Return the new background groups that hold them.
+        `reasons` has the error of each such query. Return the new background groups that hold the subscriptions.
 
         The subscribers have the results of the current dataset, or of the dataset before the delta `undo`. If those
         results can no longer be reconstructed, the subscriptions end. The caller invalidates the returned groups once
         the dataset has changed.
         """
         new_groups = []
-        for instance in list(instances):
+        for instance, reason in reasons.items():
             subscriptions = list(group.subscriptions_of_instance(instance))
-            new_groups += self._move_subscriptions_to_background(subscriptions, group.spu.delivered_results(instance))
+            new_groups += self._move_subscriptions_to_background(
+                subscriptions, group.spu.delivered_results(instance), reason
+            )
         groups_without_results = [new for new in new_groups if new.spu.stored_results is None]
         if groups_without_results:
             self._reconstruct_delivered_results(groups_without_results, undo)
@@ -420,7 +468,7 @@ class BackgroundQueryCoordinator:
         return new_groups
 
     def _move_subscriptions_to_background(
-        self, subscriptions: Iterable[Subscription], delivered: Bindings | None
+        self, subscriptions: Iterable[Subscription], delivered: Bindings | None, reason: BrokerError
     ) -> list[BackgroundQueryGroup]:
         """Move subscriptions to background evaluation, grouped by their query and the results that they already have.
 
@@ -434,7 +482,9 @@ class BackgroundQueryCoordinator:
                 self._sent_results_by_subscription.pop(subscription.spuid, None),
             )
             if key not in groups:
-                log.info("evaluating in the background: %.200s", " ".join(query.sparql.split()))
+                log.info(
+                    "evaluating in the background, because %s: %s", reason.description, summarize_query(query.sparql)
+                )
                 groups[key] = self._create_background_group(query, spu or self._create_spu(query, delivered))
                 self._postpone_retry_on_core_thread(groups[key])
             self._subscriptions.move_to_query_group(subscription, groups[key], UNPARAMETERIZED_QUERY_INSTANCE)
@@ -444,7 +494,7 @@ class BackgroundQueryCoordinator:
         return NaiveSpu(self._subscriptions.prepare_full_evaluation(query), delivered)
 
     def _create_background_group(self, query: Query, spu: NaiveSpu | None) -> BackgroundQueryGroup:
-        group = BackgroundQueryGroup(query, spu or self._create_spu(query), self._evaluation_backlog.append)
+        group = BackgroundQueryGroup(query, spu or self._create_spu(query), self._evaluation_backlog.add_group)
         self._subscriptions.register_background_query_group(group)
         return group
 
@@ -454,13 +504,15 @@ class BackgroundQueryCoordinator:
         The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
         """
         snapshot_key = undo is None, self._store.now_ns
-        waiting_count = len(self._result_handlers_by_task) - self._max_concurrent_tasks
+        waiting_count = -self._free_thread_count
         if waiting_count >= _SNAPSHOT_SHARING_THRESHOLD and snapshot_key in self._new_tasks_by_snapshot:
             self._new_tasks_by_snapshot[snapshot_key].add_query_groups(groups)
         elif waiting_count >= _MAX_WAITING_SNAPSHOTS:
             for group in groups:
                 self._fail_group_subscriptions(group, _overloaded_error())
-        elif task := self._start_full_evaluation(groups, lambda check: self._store.take_snapshot(check, undo)):
+        elif task := self._start_full_evaluation(
+            groups, lambda check: self._store.take_snapshot(check, undo, SnapshotPurpose.REEVALUATION)
+        ):
             self._new_tasks_by_snapshot[snapshot_key] = task
 
     def _start_full_evaluation(
@@ -512,8 +564,7 @@ class BackgroundQueryCoordinator:
                 results = results or BindingsDelta.first(group.spu.current_results(self._store))
                 self._send_initial_results(subscription, results)
         # A return takes a snapshot, so the groups of a shared task must not all return at once.
-        can_start_task = len(self._result_handlers_by_task) < self._max_concurrent_tasks
-        if subscriptions and can_start_task and self._clock() >= group.retry_on_core_thread_at:
+        if subscriptions and self._free_thread_count > 0 and self._clock() >= group.retry_on_core_thread_at:
             self._return_group_to_core_thread(group)
         if group.subscriptions_by_instance and not group.has_current_results:
             group.request_evaluation()
@@ -522,8 +573,10 @@ class BackgroundQueryCoordinator:
         """Move a group's subscriptions from background evaluation back to the core thread, if it is fast enough."""
         try:
             core_group, instance = self._subscriptions.find_or_create_query_group(group.query, include_background=False)
-            task = self._ensure_initial_results_task(core_group, instance, group.query)
-            results = core_group.initial_results(group.query, instance, self._store) if task is None else None
+            task = self._ensure_initial_results_task(core_group, instance, group.query, SnapshotPurpose.FIRST_RESULTS)
+            # Later tries are spaced by their delays, but a crowd of similar new queries has none yet.
+            with nullcontext() if group.retry_on_core_thread_at else self.prefer_background_for(core_group):
+                results = core_group.initial_results(group.query, instance, self._store) if task is None else None
         except BrokerError:
             self._postpone_retry_on_core_thread(group)
             return

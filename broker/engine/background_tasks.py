@@ -17,10 +17,11 @@ from triplewire.broker.errors import (
     BrokerError,
     DeadlineExceeded,
     EngineError,
+    EvaluationTooSlow,
     ShuttingDown,
     strip_tracebacks,
 )
-from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, Subscription, Term
+from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, SnapshotPurpose, Subscription, Term
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, can_apply_change
@@ -29,9 +30,13 @@ from triplewire.spu.units.unit import BackgroundLoad, Spu
 
 from .query_group import BackgroundQueryGroup
 
+_MAX_TRIAL_DURATION_S = 3.0  # its snapshot limits the processor time of each query, but not the work between those
+
 
 class DatasetSnapshot(DatasetView, Protocol):
     """The dataset as of one point in time, or a remote store's best approximation, for use on another thread."""
+
+    quad_count: int
 
     def close(self) -> None:
         """Release the snapshot."""
@@ -40,14 +45,19 @@ class DatasetSnapshot(DatasetView, Protocol):
 class SnapshotStore(DatasetView, Protocol):
     """A store that can provide snapshots for background evaluation."""
 
-    def take_snapshot(self, check: Callable[[], None], undo: QuadDelta | None = None) -> DatasetSnapshot:
+    def take_snapshot(
+        self, check: Callable[[], None], undo: QuadDelta | None, purpose: SnapshotPurpose, /
+    ) -> DatasetSnapshot:
         """Return a snapshot of the dataset as it is now, or as it was before the delta `undo`.
 
         The snapshot calls `check` while it waits for results, and stops if `check` raises.
         """
 
-    def decline_slow_queries(self) -> AbstractContextManager[None]:
-        """Return a context in which `evaluate` may raise `BackgroundPreferred` without trying the query."""
+    def decline_slow_queries(self, *, include_unknown: bool) -> AbstractContextManager[None]:
+        """Return a context in which `evaluate` may raise `BackgroundPreferred` without trying the query.
+
+        That applies if similar queries have been too slow, and with `include_unknown` if the query's cost is unknown.
+        """
 
 
 SnapshotFactory: TypeAlias = Callable[[Callable[[], None]], DatasetSnapshot]
@@ -58,13 +68,16 @@ class BackgroundQueryTask(ABC):
 
     Attributes:
         error: The reason why the evaluation failed, or None.
+        is_short: Whether the task is a trial (`backlog.py`), which soon fails with `EvaluationTooSlow`.
     """
+
+    is_short = False
 
     def __init__(self, query: Query, take_snapshot: SnapshotFactory, timeout_s: float) -> None:
         self.error: BrokerError | None = None
         self._query = query
         self._timeout_s = timeout_s
-        self._deadline: float | None = None
+        self._started_at: float | None = None
         self._is_canceled = False
         self._dataset_snapshot = take_snapshot(self._raise_if_canceled_or_timed_out)
 
@@ -89,13 +102,16 @@ class BackgroundQueryTask(ABC):
         """Evaluate the task's queries on an evaluator thread, and store their results."""
 
     def _restart_timeout(self) -> None:
-        self._deadline = time.monotonic() + self._timeout_s
+        self._started_at = time.monotonic()
 
     def _raise_if_canceled_or_timed_out(self) -> None:
         """Raise an error if the task was canceled or has timed out."""
         if self._is_canceled:
             raise ShuttingDown("the evaluation was canceled")
-        if self._deadline is not None and time.monotonic() > self._deadline:
+        elapsed_s = 0.0 if self._started_at is None else time.monotonic() - self._started_at
+        if self.is_short and elapsed_s > _MAX_TRIAL_DURATION_S:
+            raise EvaluationTooSlow("the query takes too long for a trial")
+        if elapsed_s > self._timeout_s:
             raise DeadlineExceeded(
                 f"the query ran longer than {self._timeout_s:g} s (limits.query_s): "
                 f"{_suggest_faster_query(self._query)}"
@@ -139,7 +155,7 @@ class InitialResultsTask(BackgroundQueryTask):
         self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        load = BackgroundLoad(self._raise_if_canceled_or_timed_out, self.is_return)
+        load = BackgroundLoad(self._raise_if_canceled_or_timed_out, self.is_return, snapshot.quad_count)
         self._loaded_result_state = self._spu.load_initial_state(self._query, self._instance, snapshot, load)
         if (results := self._spu.get_loaded_results(self._loaded_result_state)) is not None:
             self._loaded_results = BindingsDelta.first(results)  # counting many rows would hold up the core

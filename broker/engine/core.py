@@ -20,13 +20,14 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol, TypeAlias
 
 from triplewire.broker.errors import (
+    BackgroundPreferred,
     BrokerError,
     CannotRunOnCore,
     EngineError,
@@ -54,7 +55,6 @@ from triplewire.broker.model import (
     PossibleDatasetChanges,
     QuadCounts,
     QuadDelta,
-    Query,
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
@@ -90,6 +90,7 @@ _StoreWriteFunction: TypeAlias = Callable[[Callable[[QuadDelta | PossibleDataset
 
 # Maximum duration of one tick. Groups that are still due afterwards wait behind other requests.
 _MAX_CLOCK_TICK_DURATION_S = 0.02
+_MAX_COMPILATION_S = 0.02  # after one request
 
 
 class RequestExecutor(Protocol):
@@ -146,11 +147,12 @@ class Core:
         # The trace and the start time of the current request.
         self._request_trace: Trace | None = None
         self._request_time_ns = 0
+        self._has_rules_to_compile = False
 
     @property
     def next_clock_tick_at_ns(self) -> int | None:
         """The time at which the core needs its next `ClockTick`, in nanoseconds since 1970. Any thread may read it."""
-        return self._query_deadline_schedule.next_deadline_ns
+        return self._request_time_ns if self._has_rules_to_compile else self._query_deadline_schedule.next_deadline_ns
 
     def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
         """Execute one request and return its outcome. A write records its steps in `trace`.
@@ -161,7 +163,18 @@ class Core:
         with self._store_lock:
             self._request_trace = trace
             self._request_time_ns = self.clock()
-            return self._attach_background_output(self._dispatch_request(request))
+            outcome = self._attach_background_output(self._dispatch_request(request))
+            # Only a core with background evaluation promises publishers a bound on their wait.
+            if outcome.update_result is None and self._background is not None:
+                self._compile_rules()
+            return outcome
+
+    def _compile_rules(self) -> None:
+        """Compile the rules of new plans for a moment, and ask for a clock tick if some are left."""
+        queue = self._subscriptions.network.compile_queue
+        if queue:
+            queue.run(_MAX_COMPILATION_S)
+        self._has_rules_to_compile = bool(queue)
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
         """Apply an update on the calling thread if it is known to be fast. Otherwise change nothing and return None."""
@@ -344,7 +357,7 @@ class Core:
 
     def _notify_query_group(
         self, group: QueryGroup, compute_changes: Callable[[], ResultChangesWithSubscriptions]
-    ) -> tuple[_AddressedMessages, Collection[QueryTemplateInstance]]:
+    ) -> tuple[_AddressedMessages, Mapping[QueryTemplateInstance, BrokerError]]:
         """Return the messages for a group's subscribers, and the queries that must move to the background.
 
         Without background evaluation, the subscriptions to such queries end instead.
@@ -353,14 +366,14 @@ class Core:
             messages = self._build_notifications(group, compute_changes())
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
             if isinstance(error, CannotRunOnCore) and self._background is not None:
-                return [], group.subscriptions_by_instance
-            return self._fail_subscriptions(group.subscriptions, error), ()
+                return [], dict.fromkeys(group.subscriptions_by_instance, error.with_traceback(None))
+            return self._fail_subscriptions(group.subscriptions, error), {}
         errors = group.spu.take_abandoned_instances()
         if self._background is not None:
             return messages, errors
         for instance, reason in errors.items():
             messages += self._fail_subscriptions(list(group.subscriptions_of_instance(instance)), reason)
-        return messages, ()
+        return messages, {}
 
     def _build_notifications(self, group: QueryGroup, changes: ResultChangesWithSubscriptions) -> _AddressedMessages:
         """Return a notification for each subscription whose results have changed."""
@@ -471,8 +484,6 @@ class Core:
             return CoreRequestOutcome(subscriber_messages=((request.subscriber, resumed),))
         started = self._try_start_subscription(request)
         if started is None:
-            assert self._background is not None
-            self._background.subscribe(request)
             return CoreRequestOutcome()
         subscription, initial_delta = started
         # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
@@ -489,7 +500,7 @@ class Core:
     def _try_start_subscription(self, request: SubscribeRequest) -> tuple[Subscription, BindingsDelta] | None:
         """Add a subscription, and return it with its initial results.
 
-        Return None if those are too slow for the core.
+        Return None if those are too slow for the core. Background evaluation then has the request.
         """
         try:
             cached = self._subscriptions.result_cache.find(request.query)
@@ -502,10 +513,10 @@ class Core:
             return self._subscriptions.add(cached.group, cached.instance, request), cached.results
         group, instance = self._subscriptions.find_or_create_query_group(request.query)
         try:
-            results = self._try_evaluate_initial_results(group, request.query, instance)
-        except StateUnavailable:
-            group, instance = self._subscriptions.find_or_create_query_group(request.query, include_dataflow=False)
-            results = self._try_evaluate_initial_results(group, request.query, instance)
+            results = self._try_evaluate_initial_results(group, request, instance)
+        except StateUnavailable as error:
+            group, instance = self._subscriptions.find_or_create_query_group(request.query, state_error=error)
+            results = self._try_evaluate_initial_results(group, request, instance)
         if results is None:
             return None
         subscription = self._subscriptions.add(group, instance, request)
@@ -514,19 +525,21 @@ class Core:
         return subscription, initial_delta
 
     def _try_evaluate_initial_results(
-        self, group: QueryGroup, query: Query, instance: QueryTemplateInstance
+        self, group: QueryGroup, request: SubscribeRequest, instance: QueryTemplateInstance
     ) -> Bindings | None:
-        """Return the current results of a query, or None if they must be evaluated in the background."""
+        """Return the current results of a request's query, or pass the request to the background and return None."""
         if self._background is None:
-            return group.initial_results(query, instance, self._store)
-        if self._background.is_loading_results_for(group, instance):
+            return group.initial_results(request.query, instance, self._store)
+        if self._background.try_share_evaluation(request, group, instance):
             return None
         try:
             with self._background.prefer_background_for(group):
-                return group.initial_results(query, instance, self._store)
+                return group.initial_results(request.query, instance, self._store)
         except StateUnavailable:
             raise
-        except CannotRunOnCore:
+        except CannotRunOnCore as error:
+            needs_trial = isinstance(error, BackgroundPreferred) and group.spu.can_load_results_in_background
+            self._background.subscribe(request, needs_trial=needs_trial)
             return None
 
     def _drop_cancelled_subscribes(self) -> CoreRequestOutcome:

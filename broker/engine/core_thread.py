@@ -2,13 +2,13 @@
 
     event loop --submit--> core thread --> [sync thread] --on_finished--> event loop
 
-Jobs run first in, first out. The exception is a bulk job, which yields to ordinary jobs for up to
-`scheduler.bulk_wait_s`.
+Jobs run first in, first out, with two exceptions. Other jobs overtake a crowd of subscribers (`job_order.py`), and a
+bulk job yields to ordinary jobs for up to `scheduler.bulk_wait_s`.
 
 If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for
 all jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
 
-The threads share only deques and single-writer counters, so this module needs no lock.
+The threads share only deques, so this module needs no lock.
 """
 
 from __future__ import annotations
@@ -41,8 +41,10 @@ from triplewire.broker.model import (
     GraphStoreWrite,
     JournalReplayRequest,
     OffloadedTaskDone,
+    SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    UnsubscribeRequest,
     Update,
     UpdateResult,
 )
@@ -52,6 +54,7 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import Trace
 
 from .core import RequestExecutor
+from .job_order import JobLanes
 from .result_stream import call_on_loop
 from .rollback import cancel_out_notifications, ends_rollback
 
@@ -71,6 +74,7 @@ class CoreCall:
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
 _REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
+_SUBSCRIBER_REQUESTS = (SubscribeRequest, UnsubscribeRequest, SubscriberLeft)
 
 
 @dataclass(slots=True)
@@ -105,8 +109,7 @@ class CoreThread:
         self._loop = asyncio.get_running_loop()
         self._thread = WorkerThreads(1, "core")
         self._disk_sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
-        # Both count ordinary jobs. The event loop writes the first, and the core thread the second.
-        self._submitted_job_count = self._started_job_count = 0
+        self._normal_priority_jobs: JobLanes[CoreJob] = JobLanes()
         self._low_priority_jobs: deque[CoreJob] = deque()
         self._jobs_awaiting_disk_sync: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
         self._jobs_awaiting_rollback: list[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = []
@@ -126,8 +129,8 @@ class CoreThread:
             self._low_priority_jobs.append(job)
             self._thread.submit(self._run_low_priority_job)
         else:
-            self._submitted_job_count += 1
-            self._thread.submit(partial(self._run_normal_priority_job, job))
+            self._normal_priority_jobs.add(job, is_from_subscriber=isinstance(job.request, _SUBSCRIBER_REQUESTS))
+            self._thread.submit(self._run_normal_priority_job)
 
     def current_job_seconds(self) -> float:
         """Return the seconds that the core thread has spent on its current job, or 0 if it is idle."""
@@ -143,14 +146,13 @@ class CoreThread:
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
-    def _run_normal_priority_job(self, job: CoreJob) -> None:
-        self._started_job_count += 1
-        self._run_job(job)
+    def _run_normal_priority_job(self) -> None:
+        self._run_job(self._normal_priority_jobs.pop())
 
     def _run_low_priority_job(self) -> None:
         """Run the oldest low-priority job, or let waiting normal jobs go first if it has not yet waited too long."""
         if (
-            self._submitted_job_count > self._started_job_count
+            self._normal_priority_jobs
             and time.monotonic() < self._low_priority_jobs[0].enqueued_at + self._config.bulk_wait_s
         ):
             self._thread.submit(self._run_low_priority_job)

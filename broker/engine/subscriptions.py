@@ -33,11 +33,11 @@ from triplewire.broker.model import (
     Subscription,
 )
 from triplewire.broker.runtime.gc import GcFreezePolicy
-from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.tree import Select
+from triplewire.broker.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
@@ -52,7 +52,7 @@ from triplewire.spu.pattern_index import WildcardQuadPattern
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.query_index import AffectedQueryIndex
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.unit import Spu
+from triplewire.spu.units.unit import Spu, StateUnavailable
 
 from .query_group import BackgroundQueryGroup, QueryGroup
 from .result_cache import InitialResultCache
@@ -140,13 +140,14 @@ class SubscriptionRegistry:
         self.write_budget.end_write()
 
     def find_or_create_query_group(
-        self, query: Query, *, include_background: bool = True, include_dataflow: bool = True
+        self, query: Query, *, include_background: bool = True, state_error: StateUnavailable | None = None
     ) -> tuple[QueryGroup, QueryTemplateInstance]:
         """Find or create the group of subscriptions with which a query can share its evaluation.
 
         Return the group, and the template instance that identifies the query within it.
 
-        A background group of the query takes precedence, and then one that fully evaluates it.
+        A background group of the query takes precedence, and then one that fully evaluates it. With a `state_error`,
+        the dataflow has already failed for the query, and a new group fully evaluates it.
 
         Raises:
             RequestTooLarge: The query is longer or more complex than the limits allow.
@@ -155,16 +156,18 @@ class SubscriptionRegistry:
         background_group = self._background_groups_by_query.get(query) if include_background else None
         group, instance = background_group or self._query_groups_by_key.get(query), UNPARAMETERIZED_QUERY_INSTANCE
         if group is None:
-            group, instance = self._choose_query_group(query, include_dataflow=include_dataflow)
+            group, instance = self._choose_query_group(query, state_error)
         if group.query_clock is not None:
             group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
         return group, instance
 
-    def _choose_query_group(self, query: Query, *, include_dataflow: bool) -> tuple[QueryGroup, QueryTemplateInstance]:
+    def _choose_query_group(
+        self, query: Query, state_error: StateUnavailable | None
+    ) -> tuple[QueryGroup, QueryTemplateInstance]:
         """Return the existing or a new group for the query's plan, or else a new group that fully evaluates it."""
         analysis = None if self._analyze_query is None else self._analyze_query(query)
-        reason = "the query's state exceeds a limit" if self._has_exact_deltas and analysis else NO_EXACT_DELTAS_REASON
-        if analysis is not None and self._has_exact_deltas and include_dataflow:
+        reason = NO_EXACT_DELTAS_REASON if state_error is None else state_error.description
+        if analysis is not None and self._has_exact_deltas and state_error is None:
             try:
                 return self._find_or_create_dataflow_group(analysis)
             except UnsupportedQuery as error:

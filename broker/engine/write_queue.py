@@ -87,11 +87,13 @@ class WriteQueue:
             self._loop, lambda: self.core_thread.executor.next_clock_tick_at_ns, self.enqueue, core.clock
         )
         self._background_query_threads = WorkerThreads(config.evaluators, "evaluator")
+        self._short_task_thread = WorkerThreads(1, "trial")
         self._background_tasks: set[OffloadedWork] = set()
         self._jobs_awaiting_initial_results: dict[int, CoreJob] = {}  # by the id() of the request
         self._jobs_awaiting_remote_write: dict[object, CoreJob] = {}  # by the future of the remote write
         self._held_jobs: list[tuple[CoreJob, bool]] | None = None  # each with whether it is a bulk job
         self.pending_job_count = 0
+        self._pending_subscribe_count = 0
         self._last_progress_at = 0.0
         self.drained_event = asyncio.Event()
         self.drained_event.set()
@@ -104,9 +106,10 @@ class WriteQueue:
 
     def check_capacity(self, request: CoreRequest) -> None:
         """Raise TooManyRequests if the queue has no room for a client's request."""
-        pending_count = self.pending_job_count
-        if not isinstance(request, SubscribeRequest):  # slow subscribes must not lock out publishers
-            pending_count -= len(self._jobs_awaiting_initial_results)
+        # Subscribes and other requests each have the whole size, so that neither kind can lock out the other.
+        pending_count = self._pending_subscribe_count
+        if not isinstance(request, SubscribeRequest):
+            pending_count = self.pending_job_count - pending_count
         if pending_count >= self._max_pending_jobs:
             self._statistics.refused_request_count += 1
             raise TooManyRequests(f"Too many pending requests: {pending_count} (scheduler.queue_size)")
@@ -135,6 +138,7 @@ class WriteQueue:
         if not self._queued_or_running_job_count:
             self._last_progress_at = time.monotonic()
         self.pending_job_count += 1
+        self._pending_subscribe_count += isinstance(job.request, SubscribeRequest)
         self.drained_event.clear()
         if self._held_jobs is not None and isinstance(job.request, _REQUESTS_THAT_MAY_WRITE):
             self._held_jobs.append((job, bulk))
@@ -159,8 +163,9 @@ class WriteQueue:
         for job, bulk in jobs:
             self.core_thread.submit(job, bulk=bulk)
 
-    def _decrement_pending_jobs(self) -> None:
+    def _decrement_pending_jobs(self, job: CoreJob) -> None:
         self.pending_job_count -= 1
+        self._pending_subscribe_count -= isinstance(job.request, SubscribeRequest)
         self._last_progress_at = time.monotonic()
         if not self.pending_job_count:
             self.drained_event.set()
@@ -173,13 +178,13 @@ class WriteQueue:
         while finished_jobs:
             job, outcome = finished_jobs.popleft()
             if isinstance(job.request, OffloadedTaskDone) and job.request.task in self._jobs_awaiting_remote_write:
-                self._decrement_pending_jobs()
+                self._decrement_pending_jobs(job)
                 job = self._jobs_awaiting_remote_write.pop(job.request.task)  # the outcome belongs to the parked write
             if job.resumed_subscriber_id is not None:
                 self._send_queues.lost_connections.resume_expiry(job.resumed_subscriber_id)
                 job.resumed_subscriber_id = None
             if isinstance(outcome, BrokerError):
-                self._decrement_pending_jobs()
+                self._decrement_pending_jobs(job)
                 self._fail_job_future(job, outcome)
             else:
                 self._complete_or_defer_job(job, outcome)
@@ -203,7 +208,7 @@ class WriteQueue:
 
     def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
         """Queue a finished request's notifications for the subscribers, and then give its sender the result."""
-        self._decrement_pending_jobs()
+        self._decrement_pending_jobs(job)
         self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
         if outcome.update_result is not None:
@@ -216,7 +221,7 @@ class WriteQueue:
 
     def _complete_subscribe_request(self, job: CoreJob, request: SubscribeRequest, response: CoreOutputMessage) -> None:
         """Send the response to a subscribe, or queue the request again if its subscription cannot be resumed."""
-        self._decrement_pending_jobs()
+        self._decrement_pending_jobs(job)
         if self._send_queues.enqueue_subscribe_response(request, response):
             self._statistics.notification_count += 1
             self._statistics.subscribe_count += 1
@@ -262,7 +267,7 @@ class WriteQueue:
         for request, response in results.subscribe_replies:
             job = self._jobs_awaiting_initial_results.pop(id(request))
             if isinstance(response, BrokerError):
-                self._decrement_pending_jobs()
+                self._decrement_pending_jobs(job)
                 self._fail_job_future(job, response)
             else:
                 self._complete_subscribe_request(job, request, response)
@@ -271,7 +276,8 @@ class WriteQueue:
         self._statistics.notification_count += len(results.subscriber_messages)
         for task in results.tasks_to_start:
             self._background_tasks.add(task)
-            self._background_query_threads.submit(partial(self._run_background_task, task))
+            threads = self._short_task_thread if task.is_short else self._background_query_threads
+            threads.submit(partial(self._run_background_task, task))
 
     def _run_background_task(self, task: OffloadedWork) -> None:
         """Run a slow query's evaluation on a background thread, and tell the event loop when it has ended."""
@@ -323,4 +329,5 @@ class WriteQueue:
         """Stop the evaluator threads and the core thread."""
         self.is_stopped = True
         self._background_query_threads.stop()
+        self._short_task_thread.stop()
         await self.core_thread.stop()

@@ -24,6 +24,10 @@ class PresentView:
         """A function that finds quads by subject, predicate, object and graph."""
         return self._store.match_quads
 
+    def try_check_query(self, query: Query) -> bool:
+        """Return True if Oxigraph accepts a query, or False if only an evaluation can tell. Raises RequestError."""
+        return self._store.try_check_query(query)
+
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:

@@ -34,7 +34,7 @@ from .wire import CANCEL_CHECK_INTERVAL_S, END_OF_RESULTS_FRAME, ERROR_FRAME, Ch
 _PR_SET_PDEATHSIG = 1
 _IGNORED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ALL_SIGNALS = tuple(signal.valid_signals())
-_CHILD_NICENESS = 10  # updates and notifications come before queries
+_LOW_PRIORITY_NICENESS = 10  # updates and notifications come before queries
 _PARENT_CHECK_INTERVAL_S = 0.5
 _NULL_DEVICE = "/dev/null"
 INHERITED_FILE_FD = 4
@@ -213,18 +213,26 @@ def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | Non
 
 
 def bind_lifetime_to_parent(parent_pid: int) -> None:
-    """Lower this process's priority, and have the kernel kill it when the thread that forked it ends.
+    """Have the kernel kill this process when the thread that forked it ends.
 
     Only Linux can do that. Elsewhere, a thread watches the parent process. Exit immediately if the parent has already
     ended.
     """
-    os.nice(_CHILD_NICENESS)
     if _prctl is not None:
         _prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
     else:
         _thread.start_new_thread(_exit_when_orphaned, (parent_pid,))  # `threading` would take locks
     if os.getppid() != parent_pid:
         os._exit(0)
+
+
+def lower_priority(pid: int) -> None:
+    """Let a new child yield the processor to the broker and to other programs.
+
+    Only root could undo this, so no update may ever wait for that child.
+    """
+    with contextlib.suppress(OSError):  # the child may have ended already
+        os.setpriority(os.PRIO_PROCESS, pid, os.getpriority(os.PRIO_PROCESS, 0) + _LOW_PRIORITY_NICENESS)
 
 
 def _exit_when_orphaned(parent_pid: int) -> None:
@@ -266,12 +274,17 @@ def _volunteer_for_oom_kill() -> None:
 
 
 def run_job_in_forked_process(
-    store_lock: FairLock, job: Callable[[], bytes], check_canceled: CancelCheck, file_fd: int | None = None
+    store_lock: FairLock,
+    job: Callable[[], bytes],
+    check_canceled: CancelCheck,
+    file_fd: int | None = None,
+    *,
+    has_low_priority: bool = True,
 ) -> bytes:
     """Run `job` in a fork that is made with the store lock held, and return the job's result.
 
     The calling thread waits without holding a lock. `job` must follow the rules in child.py. It can use the
-    open file `file_fd` as `INHERITED_FILE_FD`.
+    open file `file_fd` as `INHERITED_FILE_FD`. Turn `has_low_priority` off if updates wait for the job.
 
     Raises:
         StoreError: The fork failed or died, or `job` raised an exception, whose message this error carries.
@@ -286,6 +299,8 @@ def run_job_in_forked_process(
 
     with acquire_lock_cancelably(store_lock, check_canceled):
         process, parent_socket = fork_child(child_main, file_fd)
+    if has_low_priority:
+        lower_priority(process.pid)
     parent_socket.settimeout(CANCEL_CHECK_INTERVAL_S)
     channel = FrameChannel(parent_socket)
     try:

@@ -15,6 +15,7 @@ from functools import partial
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
 
+from .forking import lower_priority
 from .launchers import ReaderProcessLauncher
 from .memory import ReaderProcessMemoryMonitor
 from .process import (
@@ -58,6 +59,7 @@ class ReaderProcessPool:
         max_query_memory_bytes: The memory that one query may use. 0 means no limit.
         idle_timeout_s: How long an idle process is kept.
         max_backlog_quads: How many changed quads are kept for an idle process before it is stopped instead.
+        has_low_priority: Whether the processes yield the processor. The core must never wait for such a pool.
     """
 
     def __init__(
@@ -67,7 +69,10 @@ class ReaderProcessPool:
         max_query_memory_bytes: int,
         idle_timeout_s: float,
         max_backlog_quads: int,
+        *,
+        has_low_priority: bool = False,
     ) -> None:
+        self._has_low_priority = has_low_priority
         self._launcher = launcher
         self._max_processes = max_processes
         self._max_query_memory_bytes = max_query_memory_bytes
@@ -234,6 +239,8 @@ class ReaderProcessPool:
 
         def register(process: ReaderProcess) -> None:
             started.append(process)
+            if self._has_low_priority:
+                lower_priority(process.pid)
             with self._state_changed:
                 self._running_processes.add(process)
                 self._started_process_count += 1

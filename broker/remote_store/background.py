@@ -63,11 +63,16 @@ class RetryingEndpointView:
         self._run_query = run_query
         self._check_canceled = check_canceled
         self.now_ns = 0  # the endpoint uses its own clock
+        self.quad_count = 0  # unknown
 
     @property
     def match_quads(self) -> QuadMatcher:
         """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
         raise AssertionError("an endpoint evaluates only queries")
+
+    def try_check_query(self, query: Query) -> bool:
+        """Return False, because only an evaluation shows whether the endpoint accepts a query."""
+        return False
 
     def evaluate(
         self,

@@ -44,6 +44,7 @@ from triplewire.broker.model import (
     QuadMatcher,
     Query,
     QueryForm,
+    SnapshotPurpose,
     Update,
     VariableValues,
 )
@@ -171,11 +172,20 @@ class EndpointStore:
                 raise
             raise EvaluationTooSlow("the SPARQL endpoint did not respond in time") from error
 
-    def decline_slow_queries(self) -> AbstractContextManager[None]:
+    def try_check_query(self, query: Query) -> bool:
+        """Return False, because only an evaluation shows whether the endpoint accepts a query."""
+        return False
+
+    def decline_slow_queries(self, *, include_unknown: bool) -> AbstractContextManager[None]:
         """Return a context that changes nothing, because a timeout at the endpoint has no further cost."""
         return nullcontext()
 
-    def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> RetryingEndpointView:
+    def take_snapshot(
+        self,
+        check_canceled: CancelCheck,
+        undo: QuadDelta | None = None,
+        purpose: SnapshotPurpose = SnapshotPurpose.FIRST_RESULTS,
+    ) -> RetryingEndpointView:
         """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.
 
         An endpoint can't show an earlier state. Its SPUs keep their last results, so they never pass `undo`.

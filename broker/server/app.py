@@ -76,7 +76,7 @@ def open_store(
     evaluators = None
     if readers is not None:
         # One process is for the core. Background evaluations reserve their own.
-        pool = _create_query_process_pool(dataset, 1, scheduler, limits)
+        pool = _create_query_process_pool(dataset, 1, scheduler, limits, has_low_priority=False)
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
     try:
@@ -94,11 +94,11 @@ def open_query_process_pool(
     if config.reader_isolation != "process":
         return None
     dataset.has_forked_reader_processes = not dataset.is_on_disk
-    return _create_query_process_pool(dataset, config.readers, config, limits)
+    return _create_query_process_pool(dataset, config.readers, config, limits, has_low_priority=True)
 
 
 def _create_query_process_pool(
-    dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig
+    dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig, *, has_low_priority: bool
 ) -> ReaderProcessPool:
     source: ForkedReaderProcessLauncher | DiskStoreReaderProcessLauncher = ForkedReaderProcessLauncher(
         dataset.store_lock, lambda: dataset.store
@@ -108,7 +108,14 @@ def _create_query_process_pool(
         source = DiskStoreReaderProcessLauncher(
             dataset.persistent_storage.directory / "store", dataset.store_lock, lambda: dataset.store
         )
-    processes = ReaderProcessPool(source, count, limits.query_bytes, config.reader_idle_s, config.reader_pending_quads)
+    processes = ReaderProcessPool(
+        source,
+        count,
+        limits.query_bytes,
+        config.reader_idle_s,
+        config.reader_pending_quads,
+        has_low_priority=has_low_priority,
+    )
     dataset.add_change_listener(processes.add_delta_to_backlogs, processes.retire_all_processes)
     return processes
 

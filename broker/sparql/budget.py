@@ -62,9 +62,7 @@ class QueryTimeBudget:
         timing = self._timings_by_query_fingerprint.get((fingerprint, key_count is None))
         if timing is not None and self._written_quad_count <= timing.expires_at_written_quad_count:
             return timing.seconds * (key_count or 1) <= self.limit_s * _FAST_QUERY_BUDGET_FRACTION
-        return (
-            quad_count <= 1 or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOGARITHM_OF_MAX_JOIN_STEPS
-        )
+        return _estimate_logarithm_of_join_steps(sparql, quad_count) <= _LOGARITHM_OF_MAX_JOIN_STEPS
 
     def choose_timing_clock(self, fingerprint: Hashable) -> Callable[[], float]:
         """Return the clock with which to time a query on the core thread.
@@ -101,6 +99,14 @@ class QueryTimeBudget:
         self._timings_by_query_fingerprint[fingerprint, key_count is None] = _QueryTiming(
             seconds / (key_count or 1), valid_until_quads
         )
+
+
+def _estimate_logarithm_of_join_steps(sparql: str, quad_count: int) -> float:
+    """Estimate the worst join of a translated text. Blocks of VALUES and UNIONs multiply even without any data."""
+    logarithm = sum(map(sparql.count, "{.;,/*+[")) * math.log(max(quad_count, 1)) + sparql.count("UNION") * math.log(2)
+    if (block_count := sparql.count("VALUES")) > 1:
+        logarithm += block_count * math.log(len(sparql) / block_count)
+    return logarithm
 
 
 class SlowQueryCooldowns:

@@ -70,3 +70,9 @@ def parse_named_node(iri: str) -> NamedNode:
     (quad,) = parse(f"<urn:s> <urn:p> {iri} .", format=RdfFormat.TURTLE)
     assert isinstance(quad.object, NamedNode)
     return quad.object
+
+
+def summarize_query(sparql: str, max_chars: int = 500) -> str:
+    """Return the start of a query on one line, without its PREFIX and BASE declarations, for the log."""
+    start = end_of_declarations(sparql)
+    return " ".join(sparql[start : start + 8 * max_chars].split())[:max_chars]

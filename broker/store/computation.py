@@ -83,6 +83,7 @@ class ComputationRunner:
                     self._dataset.store_lock,
                     partial(_compute_and_encode, compute, check_deadline),
                     partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
+                    has_low_priority=False,
                 )
             )
 

@@ -39,6 +39,7 @@ from triplewire.broker.model import (
     QuadMatcher,
     Query,
     Row,
+    SnapshotPurpose,
     Update,
     VariableValues,
 )
@@ -74,6 +75,7 @@ from .protocol import (
     ignore_before_write,
     never_cancel,
 )
+from .query_check import try_check_query
 from .rows import collect_bindings, evaluate_with_variable_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
@@ -206,7 +208,16 @@ class EmbeddedStore:
             result = run_translated_query(self.dataset.store, validated.text, validated.build_oxigraph_options())
             return collect_bindings(result, self._limits.result_rows)
 
-    def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> PointInTimeDatasetView:
+    def try_check_query(self, query: Query) -> bool:
+        """Return True if Oxigraph accepts a query, or False if only an evaluation can tell. Raises RequestError."""
+        return try_check_query(self._get_or_validate_query(query))
+
+    def take_snapshot(
+        self,
+        check_canceled: CancelCheck,
+        undo: QuadDelta | None = None,
+        purpose: SnapshotPurpose = SnapshotPurpose.FIRST_RESULTS,
+    ) -> PointInTimeDatasetView:
         """Return a read-only view of the current dataset, which later updates do not change.
 
         The view is for background evaluation. Call this on the core thread.
@@ -214,23 +225,28 @@ class EmbeddedStore:
         Args:
             check_canceled: Called while the view waits for results. It raises to cancel the query.
             undo: The latest delta, if the view is to show the dataset before that delta.
+            purpose: The work for which the view is needed.
 
         Raises:
             StoreError: No reader process can be started.
         """
         assert self.query_evaluator is not None
-        frozen_reader = self.query_evaluator.reader_pool.reserve_point_in_time_reader(undo)
+        low_priority_pool = self.reader_pool if purpose is SnapshotPurpose.REEVALUATION else None
         return PointInTimeDatasetView(
+            self.dataset,
+            low_priority_pool or self.query_evaluator.reader_pool,
             partial(self._validate_query_with_now, self.now_ns),
-            frozen_reader,
             self._limits,
             check_canceled,
-            self.now_ns,
+            now_ns=self.now_ns,
+            undo=undo,
+            max_cpu_s=self.query_evaluator.trial_cpu_s if purpose is SnapshotPurpose.TRIAL else 0.0,
         )
 
-    def decline_slow_queries(self) -> AbstractContextManager[None]:
+    def decline_slow_queries(self, *, include_unknown: bool) -> AbstractContextManager[None]:
         """Return a context in which `evaluate` does not try a query that is better left to a snapshot."""
-        return nullcontext() if self.query_evaluator is None else self.query_evaluator.decline_slow_queries()
+        evaluator = self.query_evaluator
+        return nullcontext() if evaluator is None else evaluator.decline_slow_queries(include_unknown=include_unknown)
 
     def _validate_query_with_now(self, now_ns: int, query: Query) -> ValidatedQuery:
         validated = self._get_or_validate_query(query)

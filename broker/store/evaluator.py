@@ -7,6 +7,7 @@ be killed, while the core waits with the store lock released.
 from __future__ import annotations
 
 import contextlib
+import math
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -24,18 +25,19 @@ from triplewire.broker.errors import (
     TooManyRowsForCore,
     UpdateTimedOut,
 )
-from triplewire.broker.model import Bindings, QuadMatcher, Query, Term, VariableValues
+from triplewire.broker.model import Bindings, QuadDelta, QuadMatcher, Query, Term, VariableValues
 from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
 from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
-from triplewire.broker.runtime.write_budget import WriteBudget
-from triplewire.broker.sparql.budget import QueryTimeBudget, query_fingerprint
+from triplewire.broker.sparql.budget import QueryTimeBudget, SlowQueryCooldowns, query_fingerprint
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.plan import evaluate_select_query
+from triplewire.broker.write_budget import WriteBudget
 
+from .query_check import try_check_query
 from .rows import ResultRowCollector, collect_bindings, evaluate_with_variable_values, limit_cpu_time
 from .snapshot_lookups import SnapshotLookups
 
@@ -43,7 +45,8 @@ _MAX_CORE_THREAD_RESULT_BYTES = 1024 * 1024
 # On a busy machine a process waits for a processor, so its wall time may be this multiple of its processor time.
 _MAX_WALL_TO_CPU_TIME_RATIO = 5
 # Killing and replacing a reader process takes about 60 ms for each million quads, on top of the wasted evaluation.
-MIN_QUADS_TO_DECLINE_QUERIES = 250_000
+MIN_QUADS_TO_DECLINE_QUERIES = 50_000
+_TRIAL_TO_CORE_TIME_RATIO = 5
 
 
 class TimeLimitedQueryEvaluator:
@@ -59,6 +62,7 @@ class TimeLimitedQueryEvaluator:
 
     Attributes:
         write_budget: The time that the evaluations of one write share with the rules of the dataflow.
+        trial_cpu_s: The processor time that a query may take on a snapshot for `SnapshotPurpose.TRIAL`.
     """
 
     def __init__(self, dataset: Dataset, reader_pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float) -> None:
@@ -69,7 +73,9 @@ class TimeLimitedQueryEvaluator:
         self.write_budget = WriteBudget(budget_s)
         # Set while an update runs on the event loop. Only work that is known to be short may start then.
         self.is_on_event_loop = False
-        self._is_declining_slow_queries = False
+        self.trial_cpu_s = _TRIAL_TO_CORE_TIME_RATIO * budget_s
+        self._min_quads_to_decline: float | None = None  # set within `decline_slow_queries`
+        self._slow_query_cooldowns = SlowQueryCooldowns()
         dataset.add_change_listener(lambda delta: self._time_budget.count_written_quads(len(delta.inserted)))
 
     def evaluate(self, query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool) -> Bindings:
@@ -87,7 +93,7 @@ class TimeLimitedQueryEvaluator:
         is_short = budget.is_query_known_fast(cost_key, query.text, value_count, live_quads)
         if self.is_on_event_loop and not is_short:
             raise CannotRunInline
-        if self._is_declining_slow_queries and not is_short and live_quads >= MIN_QUADS_TO_DECLINE_QUERIES:
+        if not is_short and self._should_decline(cost_key, live_quads):
             raise BackgroundPreferred("the query may take too long")
         max_cpu_s = 0.0 if is_short else self.write_budget.grant_reader_time()
         clock = budget.choose_timing_clock(cost_key) if is_short else time.perf_counter
@@ -97,12 +103,17 @@ class TimeLimitedQueryEvaluator:
                 return evaluate_with_variable_values(query, given, as_values, self._evaluate_on_core_thread)
             limited_query = replace(query, max_cpu_s=max_cpu_s)
             check_deadline = _create_wait_limit(_MAX_WALL_TO_CPU_TIME_RATIO * budget.limit_s)
-            return evaluate_with_variable_values(
+            results = evaluate_with_variable_values(
                 limited_query,
                 given,
                 as_values,
                 lambda variant: self._evaluate_in_reader_process(variant, check_deadline),
             )
+            self._slow_query_cooldowns.clear(cost_key)
+            return results
+        except (EvaluationTooSlow, TooManyRowsForCore):
+            self._slow_query_cooldowns.start(cost_key, certain=False)
+            raise
         finally:
             is_exact = clock is time.thread_time or not is_short
             duration_s = clock() - started_at
@@ -110,14 +121,22 @@ class TimeLimitedQueryEvaluator:
             if not is_short:
                 self.write_budget.count_reader_wait(min(duration_s, max_cpu_s))
 
+    def _should_decline(self, fingerprint: str, quad_count: int) -> bool:
+        if self._min_quads_to_decline is None:
+            return False
+        return quad_count >= self._min_quads_to_decline or self._slow_query_cooldowns.should_skip_attempt(fingerprint)
+
     @contextlib.contextmanager
-    def decline_slow_queries(self) -> Iterator[None]:
-        """On a large dataset, let `evaluate` raise `BackgroundPreferred` at once for a query that may be slow."""
-        self._is_declining_slow_queries = True
+    def decline_slow_queries(self, *, include_unknown: bool) -> Iterator[None]:
+        """Let `evaluate` raise `BackgroundPreferred` at once if similar queries have recently been too slow.
+
+        With `include_unknown`, a large dataset does so for every query that is not known to be fast.
+        """
+        self._min_quads_to_decline = MIN_QUADS_TO_DECLINE_QUERIES if include_unknown else math.inf
         try:
             yield
         finally:
-            self._is_declining_slow_queries = False
+            self._min_quads_to_decline = None
 
     @contextlib.contextmanager
     def release_store_lock(self) -> Iterator[None]:
@@ -236,32 +255,50 @@ def _create_wait_limit(limit_s: float) -> CancelCheck:
 class PointInTimeDatasetView:
     """The dataset at one point in time, held by a reader process for background evaluation.
 
-    `check_canceled` is called while a query waits for its results, and raises to cancel the query.
+    Args:
+        dataset: The current dataset.
+        reader_pool: The pool from which the view reserves its process.
+        validate_query: A function that prepares a query for Oxigraph.
+        limits: The limits on results.
+        check_canceled: A function that is called while a query waits for its results, and raises to cancel the query.
+        now_ns: The value of NOW().
+        undo: The latest delta, if the view is to show the dataset before that delta.
+        max_cpu_s: The processor time that each query may take, or 0 for any.
     """
 
     def __init__(
         self,
+        dataset: Dataset,
+        reader_pool: ReaderProcessPool,
         validate_query: Callable[[Query], ValidatedQuery],
-        reader_process: PointInTimeReaderProcess,
         limits: LimitsConfig,
         check_canceled: CancelCheck,
+        *,
         now_ns: int,
+        undo: QuadDelta | None,
+        max_cpu_s: float,
     ) -> None:
+        reader_process = reader_pool.reserve_point_in_time_reader(undo)
+        self.quad_count = dataset.deleted_quad_tracker.current_quad_count
         self._validate_query = validate_query
         self._reader_process = reader_process
         self.now_ns = now_ns
-        self._run_query = partial(_run_on_snapshot, reader_process, limits, check_canceled)
-        self._lookups = SnapshotLookups(self._run_query)
+        self._run_query = partial(_run_on_snapshot, reader_process, limits, check_canceled, max_cpu_s)
+        self._lookups = SnapshotLookups(dataset, self._run_query, undo)
 
     def close(self) -> None:
         """Release the reader process."""
-        self._lookups.clear()
+        self._lookups.close()
         self._reader_process.close()
 
     @property
     def match_quads(self) -> QuadMatcher:
         """A function that finds quads by subject, predicate, object and graph. It raises like `evaluate`."""
         return self._lookups.match_quads
+
+    def try_check_query(self, query: Query) -> bool:
+        """Return True if Oxigraph accepts a query, or False if only an evaluation can tell. Raises RequestError."""
+        return try_check_query(self._validate_query(query))
 
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
@@ -277,9 +314,15 @@ class PointInTimeDatasetView:
 
 
 def _run_on_snapshot(
-    reader_process: PointInTimeReaderProcess, limits: LimitsConfig, check_canceled: CancelCheck, query: ValidatedQuery
+    reader_process: PointInTimeReaderProcess,
+    limits: LimitsConfig,
+    check_canceled: CancelCheck,
+    max_cpu_s: float,
+    query: ValidatedQuery,
 ) -> Bindings:
     collector = ResultRowCollector(limits.subscription_bytes)
     with translate_query_errors(query):
-        reader_process.run_query(query, collector.choose_format, collector, check_canceled)
+        reader_process.run_query(
+            replace(query, max_cpu_s=max_cpu_s), collector.choose_format, collector, check_canceled
+        )
     return collector.parse_bindings(limits.result_rows)

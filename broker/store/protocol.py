@@ -115,6 +115,9 @@ class Store(Protocol):
     def match_quads(self) -> QuadMatcher:
         """A function that returns the quads that match a subject, predicate, object and graph."""
 
+    def try_check_query(self, query: Query) -> bool:
+        """Return True if the store accepts a query, or False if only an evaluation can tell. Raises RequestError."""
+
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:

@@ -1,79 +1,110 @@
-"""Lookups of quads in a snapshot. A reader process holds the snapshot, so each lookup has to be a SPARQL query.
+"""Lookups of quads in a snapshot, for the rules that run in a background task.
 
-A query for one lookup costs about as much as reading fifty quads. So after some lookups of a predicate, this module
-*preloads* all quads with that predicate, and answers later lookups from memory. If those quads exceed a limit, it keeps
-querying, and tries once more with a higher limit after many more lookups.
+A reader process holds the snapshot, but a query to that process costs as much as dozens of lookups. So a lookup reads
+the broker's current store, and undoes the writes since the snapshot. It takes no lock, and so holds up no update:
+
+1. The dataset announces each delta *before* it writes that delta.
+2. The first delta that has a quad tells whether the snapshot has that quad, whatever happens to the quad later.
+3. A lookup reads the store first, and the announced deltas afterward. So it knows each quad that may have changed.
+
+The reader process answers the lookups with very many quads, and all lookups once too much has been written.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from itertools import islice
 from typing import Any, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, Variable
 
-from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import Bindings, GraphName, Term
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.model import Bindings, GraphName, QuadDelta, Term
 from triplewire.broker.readers.query import ValidatedQuery
 
 # A subject, a predicate, an object and a graph. None matches anything.
-_Pattern: TypeAlias = tuple[Term | None, NamedNode | None, Term | None, GraphName | None]
+_Pattern: TypeAlias = tuple[Any, NamedNode | None, Term | None, GraphName | None]
 
-_MAX_PRELOADED_QUADS_BY_LOOKUP_COUNT = {32: 20_000, 2000: 200_000}
-_FIRST_PAGE_QUADS = 100  # most callers stop early in a long list of quads
+_MAX_UNDONE_QUADS = 200_000
+# Most callers stop early in a long list of quads. An iterator of the store must not reach them, so each page is a new
+# lookup, which starts from the beginning.
+_PAGE_ENDS = (80, 1000, 20_000, None)
 _VARIABLES = tuple(map(Variable, "spo"))
 
 
 class SnapshotLookups:
-    """A finder of quads by pattern. `run_query` evaluates a query on the snapshot, and may raise BrokerError."""
+    """A finder of quads by pattern. The core thread creates it with the snapshot, and one other thread may use it.
 
-    def __init__(self, run_query: Callable[[ValidatedQuery], Bindings]) -> None:
+    Args:
+        dataset: The current dataset.
+        run_query: A function that evaluates a query on the snapshot, and may raise BrokerError.
+        undo: The latest delta, if the snapshot is from before that delta.
+    """
+
+    def __init__(
+        self, dataset: Dataset, run_query: Callable[[ValidatedQuery], Bindings], undo: QuadDelta | None
+    ) -> None:
+        self._dataset = dataset
         self._run_query = run_query
-        self._lookup_counts: Counter[NamedNode | None] = Counter()
-        # For a predicate or for all, the quads by their subject and by their object. The key (None, None) has all.
-        self._preloaded: dict[NamedNode | None, dict[tuple[Term | None, Term | None], list[Quad]]] = {}
+        self._announced_deltas: deque[QuadDelta] = deque()
+        self._announced_quad_count = 0
+        self._changed_quads: set[Quad] = set()
+        self._deleted_quads_by_term: dict[Term | None, list[Quad]] = {}  # the key None has all
+        dataset.pre_write_listeners.add(self._announce)
+        if undo is not None:
+            self._announce(undo)
+
+    def close(self) -> None:
+        """Stop following the writes."""
+        self._dataset.pre_write_listeners.discard(self._announce)
+
+    def _announce(self, delta: QuadDelta) -> None:
+        self._announced_quad_count += len(delta.inserted) + len(delta.deleted)
+        if self._announced_quad_count <= _MAX_UNDONE_QUADS:
+            self._announced_deltas.append(delta)
 
     def match_quads(
         self, subject: Term | None, predicate: NamedNode | None, object_: Term | None, graph: GraphName | None
-    ) -> Iterable[Quad]:
-        """Return the quads that have these terms. None matches anything."""
-        self._lookup_counts[predicate] += 1
-        limit = _MAX_PRELOADED_QUADS_BY_LOOKUP_COUNT.get(self._lookup_counts[predicate])
-        if limit is not None and predicate not in self._preloaded:
-            self._try_preload(predicate, limit)
-        index = self._preloaded.get(predicate)
-        if index is None:
-            return self._read_in_pages((subject, predicate, object_, graph))
-        return (
+    ) -> Iterator[Quad]:
+        """Yield the quads that have these terms. None matches anything."""
+        seen: set[Quad] = set()
+        for limit in _PAGE_ENDS:
+            quads, is_complete = self._read_page((subject, predicate, object_, graph), limit)
+            yield from [quad for quad in quads if quad not in seen] if seen else quads
+            if is_complete:
+                return
+            seen.update(quads)
+
+    def _read_page(self, pattern: _Pattern, limit: int | None) -> tuple[list[Quad], bool]:
+        """Return about `limit` of the snapshot's matching quads, and whether those are all."""
+        if limit is not None:
+            quads = list(islice(self._dataset.store.quads_for_pattern(*pattern), limit))
+            if self._announced_quad_count <= _MAX_UNDONE_QUADS:
+                return self._undo_writes(quads, pattern), len(quads) < limit
+        quads = self._query_snapshot(pattern, limit)
+        return quads, len(quads) != limit
+
+    def _undo_writes(self, quads: list[Quad], pattern: _Pattern) -> list[Quad]:
+        while self._announced_deltas:
+            self._index_delta(self._announced_deltas.popleft())
+        unchanged = [quad for quad in quads if quad not in self._changed_quads]
+        subject, predicate, object_, _ = pattern
+        return unchanged + [
             quad
-            for quad in index.get((None, object_) if subject is None else (subject, None), ())
-            if (object_ is None or quad.object == object_) and (graph is None or quad.graph_name == graph)
-        )
+            for quad in self._deleted_quads_by_term.get(subject or object_ or predicate, ())
+            if all(wanted is None or wanted == term for wanted, term in zip(pattern, _list_terms(quad), strict=True))
+        ]
 
-    def clear(self) -> None:
-        """Free the quads in memory."""
-        self._preloaded.clear()
+    def _index_delta(self, delta: QuadDelta) -> None:
+        for quad in delta.deleted:
+            if quad not in self._changed_quads:
+                self._changed_quads.add(quad)
+                for term in {quad.subject, quad.predicate, quad.object, None}:
+                    self._deleted_quads_by_term.setdefault(term, []).append(quad)
+        self._changed_quads.update(delta.inserted)
 
-    def _try_preload(self, predicate: NamedNode | None, limit: int) -> None:
-        with suppress(RequestTooLarge):
-            quads = self._read((None, predicate, None, None), limit)
-            if len(quads) < limit:
-                index = self._preloaded[predicate] = {(None, None): quads}
-                for quad in quads:
-                    index.setdefault((quad.subject, None), []).append(quad)
-                    index.setdefault((None, quad.object), []).append(quad)
-
-    def _read_in_pages(self, pattern: _Pattern) -> Iterator[Quad]:
-        """Yield the matching quads. Query for a few at first, and for all only if the caller reads past those."""
-        first_page = self._read(pattern, _FIRST_PAGE_QUADS)
-        yield from first_page
-        if len(first_page) == _FIRST_PAGE_QUADS:
-            seen = set(first_page)
-            yield from (quad for quad in self._read(pattern, None) if quad not in seen)
-
-    def _read(self, pattern: _Pattern, limit: int | None) -> list[Quad]:
+    def _query_snapshot(self, pattern: _Pattern, limit: int | None) -> list[Quad]:
         *terms, graph = pattern
         given: dict[Variable, Any] = {
             variable: term for variable, term in zip(_VARIABLES, terms, strict=True) if term is not None
@@ -87,3 +118,7 @@ class SnapshotLookups:
         rows: Iterable[Any] = self._run_query(query).rows
         unnamed_graph = graph or DefaultGraph()
         return [Quad(subject, predicate, object_, name or unnamed_graph) for subject, predicate, object_, name in rows]
+
+
+def _list_terms(quad: Quad) -> _Pattern:
+    return quad.subject, quad.predicate, quad.object, quad.graph_name

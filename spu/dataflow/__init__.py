@@ -30,8 +30,8 @@ for the sum of several writes.
 state for each instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later rules.
 `program` runs the rules and operators in order, so subscribers never see an intermediate state.
 
-**Initial results** and the first state of the operators (`loading`) come from Oxigraph, in the background if that takes
-long. For a further instance of a running plan, the SPU first tries to find them with a few steps of the plan's rules.
+**Initial results** and the first state of the operators come from the plan's rules, if those find them in a few steps.
+Otherwise they come from Oxigraph (`loading`), in the background if that may take long.
 The docstring of `unit` describes the life cycle of an instance.
 
 **Free choices.** For some operators SPARQL allows several results, such as any value for SAMPLE, or any rows at a
@@ -48,7 +48,7 @@ Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expr
 Oxigraph's value, and asks Oxigraph otherwise (`functions`).
 
 **Limits.** Rules count their *steps*, which are roughly iterations of a loop, and read the clock at intervals of steps
-(`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators has a
+(`run`). All rules of a write share one time budget (`broker/write_budget.py`), and the state of operators has a
 maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the other
 instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous limit on
 steps replaces both limits.

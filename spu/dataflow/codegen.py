@@ -18,7 +18,9 @@ from __future__ import annotations
 import math
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import count
+from types import CodeType
 from typing import Any, NamedTuple, TypeAlias
 
 from triplewire.broker.model import Term
@@ -160,7 +162,7 @@ class Compiler:
         return self._define(writer.finish("yield from {}"))  # type: ignore[no-any-return]  # the code has this signature
 
     def _define(self, code: str) -> Any:
-        exec(code, self._namespace)  # noqa: S102 - see the module's docstring
+        exec(_compile_code(code), self._namespace)  # noqa: S102 - see the module's docstring
         return self._namespace.pop("join")
 
     def get_time_test(self, item: TimeTest) -> Callable[[Run, int, Term | None], Term | None]:
@@ -178,6 +180,11 @@ class Compiler:
     def close(self) -> None:
         """Free the compiled functions, which would otherwise wait for the garbage collector."""
         self._namespace.clear()
+
+
+@lru_cache(maxsize=1024)  # plans that differ only in their predicates have the same code
+def _compile_code(code: str) -> CodeType:
+    return compile(code, "<join>", "exec")
 
 
 def _concatenate(branches: Sequence[BodyFunction]) -> BodyFunction:

@@ -12,7 +12,8 @@ item of the rule's body. It joins them with the earlier items in the new state, 
 - A comparison with NOW() starts at the timestamps that are *due*, which are those whose result may have changed.
 
 A *change key* names something that has changed: it is a table object, the number of an operator, or `DUE_TIMESTAMPS`.
-Only the terms for the keys in `Run.changed_keys` run. A term is compiled when it is first needed.
+Only the terms for the keys in `Run.changed_keys` run. A term is compiled ahead (`compile_queue`), or else when it is
+first needed.
 """
 
 from __future__ import annotations
@@ -96,12 +97,23 @@ class _TermSum:
 
     def __init__(self, compiler: Compiler, body: Body, context: Sequence[Step], head: Sequence[Slot]) -> None:
         self._compiler = compiler
-        self._head = head
+        self.head = head
         self._terms_by_changed_keys: dict[tuple[Hashable, ...], list[_DeltaTerm]] = {}
         self.terms_by_key: dict[Hashable, list[_DeltaTerm]] = {}
-        for term in self._list_terms(body, context):
+        self._nested_sums: list[tuple[Exists | Distinct, _TermSum]] = []
+        self._terms = list(self._list_terms(body, context))
+        for term in self._terms:
             for key in term.keys:
                 self.terms_by_key.setdefault(key, []).append(term)
+
+    def compile_ahead(self) -> Iterator[None]:
+        """Compile the functions that `compute` needs for all instances, and yield after each."""
+        for term in self._terms:
+            term.function = term.function or self._compiler.compile_join(term.start, term.steps, self.head)
+            yield
+        for item, candidates in self._nested_sums:
+            self._compiler.compile_body(item, tuple(candidates.head))
+            yield from candidates.compile_ahead()
 
     def compute(self, run: Run) -> RowChanges:
         """Run the terms whose tables have changed, and return the sum of their rows."""
@@ -111,7 +123,7 @@ class _TermSum:
             if not rows:
                 continue
             if run.instance is None:
-                term.function = term.function or self._compiler.compile_join(term.start, term.steps, self._head)
+                term.function = term.function or self._compiler.compile_join(term.start, term.steps, self.head)
                 term.function(run, rows, out)
             else:
                 self._run_for_instance(term, run, rows, out)
@@ -136,7 +148,7 @@ class _TermSum:
     def _run_for_instance(self, term: _DeltaTerm, run: Run, rows: WeightedRows, out: RowChanges) -> None:
         run.budget.spend(len(rows))
         term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
-            (INSTANCE, *term.start), term.steps, self._head
+            (INSTANCE, *term.start), term.steps, self.head
         )
         term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
 
@@ -174,6 +186,7 @@ class _TermSum:
                     for step in steps
                 ]
                 candidates = _TermSum(compiler, item.body, context, inputs)
+                self._nested_sums.append((item, candidates))
                 start = (*inputs, item.target) if isinstance(item, Exists) else inputs
                 return _DeltaTerm(
                     start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key
@@ -254,6 +267,10 @@ class CompiledRule:
     @cached_property
     def _terms(self) -> _TermSum:
         return _TermSum(self._compiler, self._body, (), self._head)
+
+    def compile_ahead(self) -> Iterator[None]:
+        """Compile the functions that `compute_changes` needs for all instances, and yield after each."""
+        return self._terms.compile_ahead()
 
     def compute_changes(self, run: Run, instance: ParameterRow | None = None) -> RowChanges:
         """Return the change of the rule's rows that `run.changed_keys` cause, for one instance or for all."""

@@ -3,16 +3,20 @@
 Each operator queries the store for its own state. But the store must not be asked for rows that depend on an earlier
 operator's free choice, so the rules compute those from that operator's rows. The loader compiles the rules for a
 `Network` of its own, because the dataset may be a snapshot, and the thread need not be the core thread.
+
+The store reads whole predicates for many queries about one resource. So on a large dataset, a background task first
+lets the rules try to compute the whole state.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from triplewire.broker.errors import DeadlineExceeded, RequestError
 from triplewire.broker.model import Bindings, DatasetView, Query
-from triplewire.broker.runtime.write_budget import WriteBudget
+from triplewire.broker.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.instances import ParameterValue
 from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
@@ -25,6 +29,7 @@ from .rules import Plan
 from .run import Run, TooManySteps
 
 _MAX_STEPS = 20_000_000
+_QUADS_PER_ATTEMPTED_STEP = 20  # so a failed attempt costs a fraction of the store's evaluation
 _MAX_RULE_ROWS = 1_000_000
 
 
@@ -50,6 +55,31 @@ class StateLoader(NamedTuple):
             StateUnavailable: The query is valid, but its state exceeds a limit.
             CannotRunOnCore: The state must be loaded in the background.
         """
+        with self._open_program(values, dataset, background) as (program, run):
+            state = program.create_state(query, ParameterRow(values), run, use_store=True)
+        if self.plan.is_loaded_by_store(self.plan.output):
+            state.results.update((evaluated or dataset.evaluate(query)).bag().items())
+        elif sum(state.results.counts.values()) > self.limits.result_rows:
+            raise StateUnavailable("the results have too many rows (limits.result_rows)")
+        return state
+
+    def try_rules(
+        self, query: Query, values: tuple[ParameterValue, ...], dataset: DatasetView, background: BackgroundLoad
+    ) -> QueryState | None:
+        """Compute a query's state with the rules, or return None if the store is likely faster. Raises like `load`."""
+        with self._open_program(values, dataset, background) as (program, run):
+            if not program.is_selective:
+                return None
+            return run.budget.attempt(
+                min(background.quad_count // _QUADS_PER_ATTEMPTED_STEP, self.limits.result_rows),
+                lambda: program.create_state(query, ParameterRow(values), run, use_store=False),
+            )
+
+    @contextmanager
+    def _open_program(
+        self, values: tuple[ParameterValue, ...], dataset: DatasetView, background: BackgroundLoad | None
+    ) -> Iterator[tuple[Program, Run]]:
+        """Compile the rules for one instance. An exceeded limit in the block raises StateUnavailable."""
         network = Network(self.limits, self.core_budget if background is None else None)
         network.connect(dataset)
         tables = network.acquire_tables(self.plan)
@@ -59,18 +89,13 @@ class StateLoader(NamedTuple):
         run.budget.restart(_MAX_STEPS)
         run.budget.on_check = _create_guard(run, network, None if background is None else background.check_canceled)
         try:
-            state = program.create_state(query, ParameterRow(values), run, use_store=True)
+            yield program, run
         except (RequestError, DeadlineExceeded, TooManySteps) as error:
-            raise StateUnavailable(error.description) from error
+            raise StateUnavailable(f"the query's state cannot be loaded: {error.description}") from error
         finally:
             run.budget.on_check = None
             program.close()
             network.release_tables(tables)
-        if self.plan.is_loaded_by_store(self.plan.output):
-            state.results.update((evaluated or dataset.evaluate(query)).bag().items())
-        elif sum(state.results.counts.values()) > self.limits.result_rows:
-            raise StateUnavailable("the results have too many rows (limits.result_rows)")
-        return state
 
 
 def _create_guard(run: Run, network: Network, check_canceled: Callable[[], None] | None) -> Callable[[], None]:

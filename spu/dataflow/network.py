@@ -14,8 +14,9 @@ from pyoxigraph import DefaultGraph, Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
-from triplewire.broker.runtime.write_budget import WriteBudget
+from triplewire.broker.write_budget import WriteBudget
 
+from .compile_queue import CompileQueue
 from .paths import PathTable
 from .rules import PathSource, Plan, QuadSource, Source, list_links
 from .run import Allowance, Budget
@@ -75,6 +76,7 @@ class Network:
         budget: The budget of the rule that is running. Tables count their lookups in the store toward it.
         cached_term_count: An estimate of what the tables have cached since `clear_caches` was last called.
         state_row_count: The rows that the operators of all plans store.
+        compile_queue: The plans that have functions left to compile.
     """
 
     _dataset: DatasetView
@@ -85,6 +87,7 @@ class Network:
         self.budget = Budget(math.inf, write_budget)
         self.cached_term_count = 0
         self.state_row_count = 0
+        self.compile_queue = CompileQueue()
         self._quad_tables: dict[str, _PredicateTables] = {}  # by their predicate's IRI
         self._path_tables: dict[PathSource, PathTable] = {}
         self._paths_by_link: dict[QuadTable, dict[PathTable, None]] = {}

@@ -5,7 +5,7 @@ Rule number `n` feeds operator number `n`. The last rule, also called rule -1, g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import TypeAlias
@@ -18,6 +18,7 @@ from triplewire.spu.mistakes import InconsistentState
 from .codegen import Compiler
 from .deltas import CompiledRule, RowChanges, RowLimit
 from .isolation import compute_changes_separately
+from .join_order import JoinOrder
 from .operators.aggregate import AggregateOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
 from .operators.groups import AggregatePlan
@@ -53,6 +54,12 @@ def has_operator_as_output(plan: Plan) -> bool:
         case [Lookup(OperatorSource(), slots)]:
             return slots == plan.output.head
     return False
+
+
+def is_selective(plan: Plan, parameters: ParameterTable) -> bool:
+    """Check whether a plan's rules are likely to find an instance's initial state with few lookups."""
+    order, known = JoinOrder(plan, parameters), {INSTANCE, *dict(plan.constants), *plan.parameters}
+    return all(order.is_selective(rule.body, known) for rule in plan.rules)
 
 
 @dataclass(slots=True)
@@ -98,6 +105,11 @@ class Program:
         self._has_operator_as_output = has_operator_as_output(plan)
         self.depends_on_choice = [plan.depends_on_choice(stage.rule) for stage in plan.stages]
 
+    def compile_ahead(self) -> Iterator[None]:
+        """Compile the functions that writes can need, and yield after each. Raises JoinTooComplex."""
+        for rule in self._rules[:-1] if self._has_operator_as_output else self._rules:
+            yield from rule.compile_ahead()
+
     def close(self) -> None:
         """Free the compiled functions."""
         self._compiler.close()
@@ -108,8 +120,7 @@ class Program:
     @cached_property
     def is_selective(self) -> bool:
         """Whether the rules are likely to find an instance's initial state with few lookups."""
-        known = {INSTANCE, *self._compiler.constants, *self._plan.parameters}
-        return all(self._compiler.order.is_selective(rule.body, known) for rule in self._plan.rules)
+        return is_selective(self._plan, self._parameters)
 
     def evaluate(
         self, number: int, instance: ParameterRow, run: Run, key: Row = (), limit: RowLimit | None = None

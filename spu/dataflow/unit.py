@@ -47,7 +47,7 @@ from typing import NamedTuple
 
 from pyoxigraph import Quad
 
-from triplewire.broker.errors import BrokerError, CannotRunOnCore, TooManyRowsForCore
+from triplewire.broker.errors import BackgroundPreferred, BrokerError, CannotRunOnCore, TooManyRowsForCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term, new_row_counter
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
@@ -67,12 +67,13 @@ from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
 from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
-from .program import Outcome, Program, has_operator_as_output
+from .program import Outcome, Program, has_operator_as_output, is_selective
 from .rules import GraphMode, PathSource, Plan, QuadSource, RankingStage, Source, list_links
 from .run import Run
 from .tables import QuadTable
 
 _MAX_INITIAL_STEPS = 5000  # for the rules of a new instance; after that the store is faster
+_MAX_INITIAL_SCAN_STEPS = 1000  # the same if the rules start with a whole class or predicate
 _MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that the plan reads raise its limits
 _MAX_MISSED_QUADS = 50_000  # applying these stops the core for about half a second
 # Join orders depend on the number of instances, so the rules are compiled again when that has changed by this factor.
@@ -106,7 +107,7 @@ class _LoadedQuery(NamedTuple):
     """The result of `load_initial_state`. `state` is None if the plan has no operators, or if they exist already."""
 
     query: Query
-    evaluated: Bindings | None  # the store's results, if they were needed
+    evaluated: Bindings | None  # the results in order, unless the state gives those
     state: QueryState | None
     reachabilities: Sequence[LoadedReachability] = ()
 
@@ -176,12 +177,14 @@ class DataflowSpu(Spu):
             self.plan, self._parameters, self._tables, self._analyze, self._network.limits.result_rows
         )
         self._compiled_instance_count = count
+        self._network.compile_queue.add(self, self._program.compile_ahead())
         self.watched_patterns = frozenset(self._list_watched_patterns())
         return self._program
 
     def _stop_if_unused(self) -> None:
         if self._program is not None and not self._parameters.rows and not self._missed_writes:
             self._program.close()
+            self._network.compile_queue.discard(self)
             self._network.release_tables(self._tables)
             self._program, self._tables = None, {}
 
@@ -213,34 +216,69 @@ class DataflowSpu(Spu):
             CannotRunOnCore: The results must be loaded in the background.
             BrokerError: The store cannot evaluate the query.
         """
-        needs_order = self._needs_order_from_store(query)
-        if self.plan.stages and instance.parameter_values in self._parameters.rows:
-            return self._get_results(
-                _LoadedQuery(query, dataset.evaluate(query) if needs_order else None, None), instance
-            )
-        if self._is_validated and self._program is not None and self._program.is_selective and not needs_order:
-            with suppress(BrokerError):
-                return self._evaluate_by_rules(query, instance, dataset)
-        return super().initial_results(query, instance, dataset)
+        row = self._parameters.rows.get(instance.parameter_values)
+        if row is not None and row.state is not None:
+            ordered = self._find_order(query, _list_results(instance, row.state), dataset)
+            return self._get_results(_LoadedQuery(query, ordered, None), instance)
+        tries_rules_first = self._is_selective(instance)
+        if tries_rules_first and (results := self._try_rules(query, instance, dataset)) is not None:
+            return results
+        try:
+            return super().initial_results(query, instance, dataset)
+        except BackgroundPreferred:
+            # Even a whole class or predicate can be small, like the open alarms in a large dataset.
+            if tries_rules_first or (results := self._try_rules(query, instance, dataset)) is None:
+                raise
+            return results
 
-    def _needs_order_from_store(self, query: Query) -> bool:
+    def _is_selective(self, instance: QueryTemplateInstance) -> bool:
+        if self._program is not None:
+            return self._program.is_selective
+        return is_selective(self.plan, ParameterTable(instance.parameter_values))
+
+    def _try_validate(self, query: Query, dataset: DatasetView) -> bool:
+        """Return whether the store is known to accept the plan's queries. Raise RequestError if it refuses this one."""
+        return self._is_validated or dataset.try_check_query(query)
+
+    def _needs_sorting(self, query: Query) -> bool:
         """Check whether a query has an ORDER BY that no final ranking operator applies."""
         is_ordered = contains_any(query.sparql, "ORDER") and self._analyze(query).result_order != ResultOrder.UNORDERED
         return bool(is_ordered) and not self._is_ranking
 
-    def _evaluate_by_rules(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
-        """Compute a query's results with the plan's rules. Raise BrokerError if that takes too many steps or rows."""
+    def _find_order(self, query: Query, results: Bindings, dataset: DatasetView) -> Bindings | None:
+        """Return a query's results in order if they need sorting. The store evaluates them if Python cannot sort."""
+        if not self._needs_sorting(query):
+            return None
+        return self._try_sort(query, results) or dataset.evaluate(query)
+
+    def _try_sort(self, query: Query, results: Bindings) -> Bindings | None:
+        select = self._analyze(query).parse().syntax_tree
+        return sort_by_columns(results, select.order_by) if select.form == "SELECT" else None
+
+    def _try_rules(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings | None:
+        """Compute a query's results with the plan's rules, or return None if that takes too many steps or rows."""
+        self._is_validated = self._try_validate(query, dataset)
+        if not self._is_validated:
+            return None
         self._network.connect(dataset)
-        program, row = self._prepare_program(instance), ParameterRow(instance.parameter_values)
+        program = self._prepare_program(instance)
         run = Run.start(dataset, self._network.budget)
-        run.budget.restart(_MAX_INITIAL_STEPS)
+        run.budget.restart(_MAX_INITIAL_STEPS if program.is_selective else _MAX_INITIAL_SCAN_STEPS)
+        with suppress(BrokerError):
+            state = program.create_state(query, ParameterRow(instance.parameter_values), run, use_store=False)
+            if sum(state.results.counts.values()) <= self._network.limits.result_rows:
+                loaded = self._add_paths(self._wrap_state(instance, state, dataset), instance, dataset, None)
+                return self.install_initial_state(instance, loaded, dataset)
+        self._stop_if_unused()
+        return None
+
+    def _wrap_state(self, instance: QueryTemplateInstance, state: QueryState, dataset: DatasetView) -> _LoadedQuery:
+        """Complete a state that was computed without the store's results for the query."""
+        results = _list_results(instance, state)
+        ordered = self._find_order(state.query, results, dataset)
         if self.plan.stages:
-            state = program.create_state(query, row, run, use_store=False)
-            return self.install_initial_state(instance, _LoadedQuery(query, None, state), dataset)
-        rows = Counter(dict(program.evaluate(-1, row, run)))
-        if rows.total() > self._network.limits.result_rows:
-            raise TooManyRowsForCore("the store reports the limit")
-        return Bindings(instance.column_names, tuple(rows.elements()))
+            return _LoadedQuery(state.query, ordered, state)
+        return _LoadedQuery(state.query, ordered or results, None)
 
     def load_initial_state(
         self,
@@ -257,15 +295,36 @@ class DataflowSpu(Spu):
             StateUnavailable: The query is valid, but its state exceeds a limit.
             BrokerError: The store cannot evaluate the query.
         """
-        needs_store = not self.plan.stages or not self._is_validated or self._needs_order_from_store(query)
-        is_needed = needs_store or self.plan.is_loaded_by_store(self.plan.output)
-        evaluated = dataset.evaluate(query) if is_needed else None
-        row = self._parameters.rows.get(instance.parameter_values)
-        paths = self._path_loader.load(instance, dataset, len(evaluated.rows) if evaluated else 0, background)
-        if not self.plan.stages or (row is not None and instance in row.instances):
-            return _LoadedQuery(query, evaluated, None, paths)
-        state = self._create_loader().load(query, instance.parameter_values, dataset, evaluated, background)
-        return _LoadedQuery(query, evaluated, state, paths)
+        loaded = self._load_results_and_operators(query, instance, dataset, background)
+        return self._add_paths(loaded, instance, dataset, background)
+
+    def _add_paths(
+        self,
+        loaded: _LoadedQuery,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
+        background: BackgroundLoad | None,
+    ) -> _LoadedQuery:
+        row_count = len(loaded.evaluated.rows) if loaded.evaluated else loaded.state.size if loaded.state else 0
+        return loaded._replace(reachabilities=self._path_loader.load(instance, dataset, row_count, background))
+
+    def _load_results_and_operators(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView, background: BackgroundLoad | None
+    ) -> _LoadedQuery:
+        loader, values = self._create_loader(), instance.parameter_values
+        row = self._parameters.rows.get(values)
+        if self.plan.stages and row is not None and instance in row.instances:
+            return _LoadedQuery(query, dataset.evaluate(query) if self._needs_sorting(query) else None, None)
+        if background is not None and not background.is_return and self._try_validate(query, dataset):
+            state = loader.try_rules(query, values, dataset, background)
+            if state is not None:
+                return self._wrap_state(instance, state, dataset)
+        if not self.plan.stages:
+            return _LoadedQuery(query, dataset.evaluate(query), None)
+        if self.plan.is_loaded_by_store(self.plan.output) or not self._try_validate(query, dataset):
+            evaluated = dataset.evaluate(query)
+            return _LoadedQuery(query, evaluated, loader.load(query, values, dataset, evaluated, background))
+        return self._wrap_state(instance, loader.load(query, values, dataset, None, background), dataset)
 
     def _create_loader(self) -> StateLoader:
         return StateLoader(self.plan, self._analyze, self._network.limits, self._network.budget.write_budget)
@@ -347,19 +406,19 @@ class DataflowSpu(Spu):
         assert state is not None, "the plan has operators"
         if self._is_ranking and isinstance(ranking := state.operators[-1], RankingOperator):
             return Bindings(instance.column_names, tuple(ranking.ordered_rows))
-        if loaded.evaluated is None or not self._needs_order_from_store(loaded.query):
-            return Bindings(instance.column_names, tuple(state.results.find((), ())))
+        if loaded.evaluated is None or not self._needs_sorting(loaded.query):
+            return _list_results(instance, state)
         select = self._analyze(loaded.query).parse().syntax_tree
         stored_rows = Counter(state.results.counts)
         results = order_stored_rows(loaded.evaluated, stored_rows, select.group_by_variables)
-        return results if stored_rows == loaded.evaluated.bag() else sort_by_columns(results, select.order_by)
+        return results if stored_rows == loaded.evaluated.bag() else self._try_sort(loaded.query, results) or results
 
     def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:
         """Return the rows that the subscribers of a query have, if the plan stores them."""
         row = self._parameters.rows.get(instance.parameter_values)
         if row is None or row.state is None or instance not in row.instances:
             return None
-        return Bindings(instance.column_names, tuple(row.state.results.find((), ())))
+        return _list_results(instance, row.state)
 
     # --- changes ------------------------------------------------------------------------------------------------
 
@@ -448,6 +507,10 @@ class DataflowSpu(Spu):
             return describe_plan(self.plan)
         reason = "ORDER BY has values of a type, or of a mix of types, that only the store can sort"
         return f"full: {reason}" if all(sorted_by_store) else f"{describe_plan(self.plan)}; for some queries, {reason}"
+
+
+def _list_results(instance: QueryTemplateInstance, state: QueryState) -> Bindings:
+    return Bindings(instance.column_names, tuple(state.results.find((), ())))
 
 
 def _build_deltas(outcome: Outcome) -> dict[QueryTemplateInstance, BindingsDelta]:

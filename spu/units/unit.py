@@ -49,10 +49,12 @@ class BackgroundLoad(NamedTuple):
     Attributes:
         check_canceled: A function that raises BrokerError if the task was canceled or has timed out.
         is_return: Whether the query returns from background evaluation, and so has been too slow for the core.
+        quad_count: The size of the dataset.
     """
 
     check_canceled: Callable[[], None]
     is_return: bool
+    quad_count: int = 0
 
 
 class Spu(ABC):

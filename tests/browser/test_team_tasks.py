@@ -14,7 +14,7 @@ from browser.actions import accept_invitation, choose_file, click_button, select
 from browser.audit import find_violations, save_screenshots
 from browser.dashboards import build_storing_update, choose_action, save_csv, save_dialog, table_rows, tile
 from playwright.sync_api import expect
-from support.building import LONG_TIMEOUTS, SODA, find_soda_hall_files
+from support.building import SODA, find_soda_hall_files
 from support.pages import open_page
 from support.secured import SecuredBroker
 
@@ -104,7 +104,7 @@ PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touc
 def hall(tmp_path_factory):
     """Start a broker with the building, and a day of readings of a few zones."""
     paths, folder = find_soda_hall_files(), tmp_path_factory.mktemp("hall")
-    with SecuredBroker(folder, *SETTINGS, *LONG_TIMEOUTS, f"store.data={folder / 'data'}") as secured:
+    with SecuredBroker(folder, *SETTINGS, f"store.data={folder / 'data'}") as secured:
         headers = secured.headers() | {"Content-Type": "text/turtle"}
         turtle = b"\n".join(path.read_bytes() for path in paths)
         secured.http.post("/rdf-graph-store?default", content=turtle, headers=headers, timeout=300).raise_for_status()

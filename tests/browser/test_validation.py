@@ -12,8 +12,8 @@ import pytest
 from browser.actions import choose_file, click_button, post_update, row_count, select_tab, send_update
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
-from support.building import LONG_TIMEOUTS, SODA, find_soda_hall_files
-from support.pages import long_expect_timeouts, open_page
+from support.building import SODA, find_soda_hall_files
+from support.pages import open_page
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.stores import EX
@@ -360,9 +360,8 @@ def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_pat
     sensors = " ".join(f":t{number} a :Sensor ." for number in range(100_000))
     # On a busy machine, the update takes so long that the page would otherwise get a 503 from /health.
     with (
-        run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", *LONG_TIMEOUTS) as broker,
+        run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}") as broker,
         open_page(browser, broker.http, "update") as page,
-        long_expect_timeouts(),
     ):
         httpx.post(
             f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}, timeout=300
@@ -388,9 +387,8 @@ def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_pat
 def test_soda_hall_shows_the_violations_of_brick(browser, axe):
     schema, building = find_soda_hall_files()
     with (
-        run_broker(f"validation.shapes={schema}", "validation.skip_unsupported=true", *LONG_TIMEOUTS) as broker,
+        run_broker(f"validation.shapes={schema}", "validation.skip_unsupported=true") as broker,
         open_page(browser, broker.http, "update") as page,
-        long_expect_timeouts(),
     ):
         for path in (schema, building):
             httpx.post(

@@ -14,7 +14,7 @@ import pytest
 from paho.mqtt import publish
 from pyoxigraph import RdfFormat, Store, parse
 from support.automation import PREFIXES, SENSOR_PREFIXES, compute_naive_closure, random_update
-from support.building import LONG_TIMEOUTS, SODA, copy_soda_hall_files, read_tutorial_file
+from support.building import SODA, copy_soda_hall_files, read_tutorial_file
 from support.following import PREFIX, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
 from support.sharing import SharedDatasetCluster
@@ -224,7 +224,6 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
         f"--set=inputs.sensors.url=mqtt://127.0.0.1:{mosquitto.port}/building/+",
         f"--set=outputs.pager.url={pager.url}",
         f"--set=validation.shapes={tmp_path / 'shapes.ttl'}",
-        *(f"--set={setting}" for setting in LONG_TIMEOUTS),
     ]
     broker = start(*arguments)
     for path in paths:

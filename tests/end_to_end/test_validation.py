@@ -6,7 +6,7 @@ import httpx
 import pytest
 from paho.mqtt import publish
 from pyoxigraph import NamedNode, RdfFormat, parse, serialize
-from support.building import LONG_TIMEOUTS, find_soda_hall_files
+from support.building import find_soda_hall_files
 from support.cluster_clients import PERMISSIONS, log_in, register
 from support.following import PREFIX, rows, update
 from support.running import RunningBroker
@@ -201,7 +201,7 @@ def test_soda_hall_has_the_results_of_pyshacl(start, tmp_path):
     brick = [quad.triple for quad in parse(path=schema)]
     data = [quad.triple for quad in parse(path=building)]
     data += [triple for triple in brick if triple.predicate.value == f"{RDFS}subClassOf"]
-    settings = (f"validation.shapes={write_core_shapes(tmp_path, brick)}", *LONG_TIMEOUTS)
+    settings = (f"validation.shapes={write_core_shapes(tmp_path, brick)}",)
     broker = start("--memory", *(f"--set={setting}" for setting in settings))
     url, body = f"{broker.http}/rdf-graph-store", serialize(data, format=RdfFormat.N_TRIPLES)
     httpx.put(f"{url}?default", content=body, headers={"Content-Type": "text/turtle"}, timeout=300).raise_for_status()

@@ -21,6 +21,7 @@ COMMON_MODULES = (
     "broker.durations",
     "broker.errors",
     "broker.lifecycle",
+    "broker.write_budget",
     "broker.model",
     "broker.namespaces",
     "broker.outbound",

@@ -150,7 +150,7 @@ def test_ranking_over_mixed_types_is_evaluated_once_per_update_and_explained_as_
 def test_subscription_to_one_sensor_reads_only_the_timestamps_of_that_sensor():
     core = CountingCore(map(observation, range(500)))
     first = core.subscribe("SELECT ?t { ?o :by :s1 ; :at ?t FILTER(?t > NOW() - 'P18000D'^^xsd:duration) }")
-    assert (first.delta.added.total(), core.store.rows_read) == (10, 20)
+    assert (first.delta.added.total(), core.store.rows_read) == (10, 10)
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import EvaluationTooSlow, StoreError
 from triplewire.broker.model import ClockTick, OffloadedTaskDone
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.server.app import open_store
@@ -114,7 +114,9 @@ class AutomatedBroker(ManualClockCore):
         self.finish_background_tasks()
         with self.store.store_lock:
             for group in self.subscriptions.find_affected_query_groups(None):
-                self.background.move_to_background(group, group.subscriptions_by_instance)
+                self.background.move_to_background(
+                    group, dict.fromkeys(group.subscriptions_by_instance, EvaluationTooSlow("slow"))
+                )
         self.execute(ClockTick())
         self.finish_background_tasks()
 

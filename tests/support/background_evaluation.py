@@ -6,17 +6,19 @@ import time
 from collections import Counter
 from functools import partial
 from random import Random
+from unittest.mock import Mock
 
 from triplewire.broker.config import Config, LimitsConfig, SparqlConfig
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
-from triplewire.broker.errors import BrokerError, EvaluationTooSlow, RequestError
+from triplewire.broker.errors import BackgroundPreferred, BrokerError, EvaluationTooSlow, RequestError
 from triplewire.broker.model import (
     Failure,
     Notification,
     OffloadedTaskDone,
+    SnapshotPurpose,
     SubscribeRequest,
     SubscriptionResumePoint,
     UnsubscribeRequest,
@@ -60,6 +62,8 @@ class InProcessSnapshot:
             inner.dataset.store.add_graph(graph)
         inner.now_ns = self.now_ns = now
         self.evaluate, self.match_quads, self.close = inner.evaluate, inner.match_quads, inner.close
+        self.try_check_query = inner.try_check_query
+        self.quad_count = len(quads) % 2 * 10**6  # so that the rules load some states, and the store the others
 
 
 class _ErraticLimits:
@@ -97,9 +101,7 @@ class RandomlyDeferringCore:
         self.now_s = 0.0  # the time for the delays before a query returns from the background
         self.store = open_store(Config())
         if not forks:
-            self.store.take_snapshot = lambda _, undo=None: InProcessSnapshot(
-                self.store.dataset.store, undo, self.store.now_ns
-            )
+            self.store.take_snapshot = self._copy_dataset
         if not uses_readers:
             self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
         analyze = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
@@ -119,10 +121,22 @@ class RandomlyDeferringCore:
 
         def sometimes(query, given, as_values):
             if self.rng.random() < self.timeout_probability:
-                raise EvaluationTooSlow("simulated timeout")
+                # With a probability of 1, a test wants the background, and not the rules that a declined query gets.
+                is_declined = self.timeout_probability < 1 and self.rng.random() < 0.5
+                raise (BackgroundPreferred if is_declined else EvaluationTooSlow)("simulated timeout")
             return evaluate(query, given, as_values) if uses_readers else here(query, given, as_values)
 
         self.store.query_evaluator.evaluate = sometimes
+        try_check_query = self.store.try_check_query  # without this check, a plan's first query cannot use the rules
+        self.store.try_check_query = lambda query: (
+            self.rng.random() >= self.timeout_probability and try_check_query(query)
+        )
+
+    def _copy_dataset(self, _, undo=None, purpose=None):
+        snapshot = InProcessSnapshot(self.store.dataset.store, undo, self.store.now_ns)
+        if purpose is SnapshotPurpose.TRIAL and self.rng.random() < self.timeout_probability:
+            snapshot.evaluate = Mock(side_effect=EvaluationTooSlow("simulated timeout"))
+        return snapshot
 
     def take(self, request):
         try:

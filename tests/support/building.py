@@ -12,8 +12,6 @@ from .requirements import BRICK_DATA, require_data
 
 SODA = "https://brickschema.org/schema/1.0.2/building_example#"
 TUTORIAL = Path(__file__).parents[2] / "docs" / "building.md"
-# A reader process prepares a large load at a low priority, so on a busy machine the load can exceed the defaults.
-LONG_TIMEOUTS = ("limits.update_s=300", "scheduler.timeout_s=300")
 
 
 def read_tutorial_file(name: str) -> str:

@@ -27,16 +27,6 @@ expect.set_options(timeout=EXPECT_TIMEOUT_MS)
 
 
 @contextmanager
-def long_expect_timeouts():
-    """Let `expect` wait as long as a broker with `LONG_TIMEOUTS` may take for a query on a large dataset."""
-    expect.set_options(timeout=300_000)
-    try:
-        yield
-    finally:
-        expect.set_options(timeout=EXPECT_TIMEOUT_MS)
-
-
-@contextmanager
 def chromium():
     """Launch a headless Chromium."""
     path = next(filter(None, map(shutil.which, CHROMIUM_PROGRAMS)), None) or missing("the program chromium")

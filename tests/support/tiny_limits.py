@@ -17,6 +17,7 @@ def set_tiny_limits(monkeypatch):
         (slicing, "_MAX_RESERVE", 2),
         (totals, "_MIN_SUCCESSOR_COUNT", 1),
         (totals, "MAX_FLOATS_SUMMED_BY_STORE", 2),
+        (group_reader, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (sums, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (group_reader, "_MIN_GROUP_SIZE_FOR_SUCCESSORS", 4),
         (totals, "_VALUES_PER_SUCCESSOR", 2),

@@ -56,7 +56,8 @@ class Samples:
 
     def choose(self, previous: Mapping[int, Term | None], spend: Spend) -> dict[int, Term | None]:
         """Return the sample of each argument that has one. `previous` has the samples that subscribers have."""
-        samples, chosen = {}, {}
+        samples: dict[int, Term | None] = {}
+        chosen = {}
         for bound, columns in assign_sample_columns(self._counts):
             wanted = {column: previous.get(self._arguments[column]) for column in columns}
             row = chosen[bound] = self._choose_row(bound, wanted, spend)

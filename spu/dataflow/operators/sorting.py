@@ -1,4 +1,4 @@
-"""Sorting of rows in memory, for results that the store cannot compute because of an operator's free choice."""
+"""Sorting of rows in memory, for results that come from the rules and operators instead of the store."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from .operator import OperatorInputs, RowWeights
 from .ranked_window import WindowSpec, make_sort_key
 
 
-def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings:
-    """Sort results by the keys of ORDER BY. Return them unchanged if a key is no column, or Python cannot sort it."""
+def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings | None:
+    """Sort results by the keys of ORDER BY. Return None if a key is no column, or Python cannot sort its values."""
     names = [key.expression.name if isinstance(key.expression, Variable) else "" for key in keys]
-    if not set(names) <= set(results.vars):
-        return results
+    if not names or not set(names) <= set(results.vars):
+        return None
     positions, descending = list(map(results.vars.index, names)), [key.descending for key in keys]
     try:
         sort_keys = [make_sort_key(tuple([row[at] for at in positions]), descending) for row in results.rows]
     except StoreEvaluationRequired:
-        return results
+        return None
     if any(len(set(kinds) - {""}) > 1 for kinds in zip(*(kinds for kinds, _ in sort_keys), strict=True)):
-        return results
+        return None
     numbers = sorted(range(len(sort_keys)), key=lambda number: sort_keys[number][1])
     return Bindings(results.vars, tuple(results.rows[number] for number in numbers))
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -23,7 +22,6 @@ from triplewire.broker.engine import (
 )
 from triplewire.broker.errors import ShuttingDown, StoreError
 from triplewire.broker.model import OffloadedTaskDone, Query, Update
-from triplewire.broker.store import evaluator
 from triplewire.broker.store.evaluator import PointInTimeDatasetView
 from triplewire.spu.analysis.analysis import analyze_query
 
@@ -133,22 +131,6 @@ def test_subscriber_who_joins_while_initial_results_load_gets_each_change_once(b
 
 SELECT_QUERY = INCREMENTAL_QUERIES[1]
 JOIN_QUERY = Query("PREFIX : <http://example.org/> SELECT ?s { ?s :p ?o, ?other }")
-
-
-def test_large_dataset_leaves_initial_results_to_the_background_only_while_an_evaluator_is_free(monkeypatch):
-    monkeypatch.setattr(evaluator, "MIN_QUADS_TO_DECLINE_QUERIES", 2)
-    monkeypatch.setattr(evaluator, "_MAX_WALL_TO_CPU_TIME_RATIO", 1000)
-    with closing(RandomlyDeferringCore(0, forks=True)) as broker:
-        broker.timeout_probability = 0.0
-        apply_updates(broker, "INSERT DATA { :a :p 1 ; :q 2 ; :r 3 }")
-
-        for name in "pqr":  # a query with ORDER BY is never known to be fast
-            broker.subscribe(Query(f"PREFIX : <http://example.org/> SELECT ?o {{ ?s :{name} ?o }} ORDER BY ?o"))
-
-        assert (len(broker.tasks), len(broker.results_by_spuid)) == (2, 1)
-        apply_updates(broker, "INSERT DATA { :b :p 4 ; :q 5 ; :r 6 }")
-        broker.check()
-        assert len(broker.results_by_spuid) == 3
 
 
 def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):

@@ -9,6 +9,7 @@ import pytest
 from support.clocked import PROLOGUE
 from support.limited_core import LimitedCore
 
+from triplewire.broker.errors import EvaluationTooSlow
 from triplewire.broker.model import OffloadedTaskDone, Query
 
 QUERIES = [
@@ -29,7 +30,9 @@ def core():
 
 def move_to_background(core, results):
     group = core.subscriptions.find_query_group(results.spuid)
-    for new_group in core.background.move_to_background(group, group.subscriptions_by_instance):
+    for new_group in core.background.move_to_background(
+        group, dict.fromkeys(group.subscriptions_by_instance, EvaluationTooSlow("slow"))
+    ):
         new_group.invalidate_results()
     assert core.get_label(results) == "beside"
 

@@ -47,6 +47,6 @@ def test_least_recently_used_results_are_evicted_by_their_size():
     core.registry.result_cache = InitialResultCache(max_bytes=500_000)
     evaluations = []
     for name in "abacab":
-        core.subscribe(f"SELECT ?text {{ :{name} :text ?text }} ORDER BY ?text")  # the store must sort
+        core.subscribe(f"SELECT ?text {{ :{name} :text ?text }} ORDER BY STR(?text)")  # the store must sort
         evaluations.append(core.store.evaluations)
     assert evaluations == [1, 1, 0, 1, 0, 1]

@@ -16,7 +16,7 @@ from support.grammar import expand_rule
 from support.limited_core import LimitedCore
 from support.plans import find_label
 
-from triplewire.broker.errors import RequestError
+from triplewire.broker.errors import EvaluationTooSlow, RequestError
 from triplewire.broker.model import Query
 from triplewire.spu.dataflow.aligned_queries import align_choices
 
@@ -40,7 +40,9 @@ def test_move_to_the_background_and_back_sends_no_notification(text):
         core.update(f"INSERT DATA {{ {' . '.join(READINGS)} }}")
         results = core.start(text)
         group, label = core.subscriptions.find_query_group(results.spuid), core.get_label(results)
-        for new_group in core.background.move_to_background(group, group.subscriptions_by_instance):
+        for new_group in core.background.move_to_background(
+            group, dict.fromkeys(group.subscriptions_by_instance, EvaluationTooSlow("slow"))
+        ):
             new_group.invalidate_results()
         assert core.get_label(results) == "beside"
         core.now_s += 10
@@ -53,6 +55,7 @@ def test_move_to_the_background_and_back_sends_no_notification(text):
 class _Unclosed:
     def __init__(self, store):
         self.evaluate, self.match_quads, self.now_ns = store.evaluate, store.match_quads, store.now_ns
+        self.try_check_query, self.quad_count = store.try_check_query, 0
 
     def close(self):
         pass

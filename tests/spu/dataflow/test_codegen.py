@@ -43,11 +43,11 @@ def make_hostile(text):
 def test_text_of_a_query_never_reaches_generated_code(monkeypatch, text):
     sources = []
 
-    def record_and_run(source, namespace):
+    def record_and_compile(source):
         sources.append(source)
-        exec(source, namespace)
+        return compile(source, "<join>", "exec")
 
-    monkeypatch.setattr(codegen, "exec", record_and_run, raising=False)
+    monkeypatch.setattr(codegen, "_compile_code", record_and_compile)
     core, data = CountingCore(), make_hostile("IRI IRI IRI, LITERAL, OTHER . GRAPH IRI { IRI IRI LITERAL }")
     core.subscribe(make_hostile(text))
     core.subscribe(make_hostile(text).replace(LITERAL, f"'another {MARKER}'"))
