@@ -122,7 +122,7 @@ async def test_second_client_is_reported_even_while_connected(run_connectors, mo
     async with run_connectors(inputs=inputs) as production:
 
         def health():
-            return production.health()["inputs"]["of"]["a"]
+            return production.status().report["inputs"]["of"]["a"]
 
         async with run_connectors(inputs=inputs, store={"data": str(copy)}):
             await until(lambda: health()["client_id"] in health()["trouble"])

@@ -12,13 +12,14 @@ import shutil
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import psutil
 import pytest
 from support.following import rows
 from support.numbered_readings import build_input_settings, fetch_readings, publish_readings, run_connectors_command
 from support.reloading import write_settings
-from support.value_histories import set_value
+from support.value_histories import read_values, set_value, update
 from support.waiting import until, wait_until
 from support.webhooks import WebhookServer
 
@@ -173,6 +174,48 @@ def test_corrected_input_applies_its_set_aside_messages(reloadable, data, mosqui
 
 
 @pytest.mark.slow
+def test_property_that_is_renamed_in_an_input_and_its_history_loses_no_point(reloadable, data, mosquitto):
+    def build_sections(version):
+        text = f"DELETE WHERE {{ :last ?p ?old }} ; INSERT DATA {{ :last :v{version} ?n . [] <urn:n> ?n ; :at ?at }}"
+        return {
+            "inputs": {"readings": build_input_settings(build_url(mosquitto), update=text)},
+            "history": {
+                "values": {"query": f"SELECT * {{ ?s :v{version} ?v FILTER(?v > 0) }}", "key": "s", "value": "v"}
+            },
+        }
+
+    broker = reloadable(*data, **build_sections(0))
+    wait_for_subscription(broker, mosquitto)
+    with ThreadPoolExecutor(1) as publisher:
+        for first in range(1, 1200, 300):
+            burst = publisher.submit(publish_readings, mosquitto, range(first, first + 300))
+            broker.reload(**build_sections(first))
+            burst.result()
+    wait_until(lambda: 1200 in fetch_readings(broker))
+    assert [int(value) for _, value in read_values(broker) if value] == [*range(1, 1201)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_on_follower", [False, True])
+def test_message_whose_update_exceeds_its_time_waits_for_the_correction(reloadable, data, mosquitto, is_on_follower):
+    good = build_input_settings(build_url(mosquitto))
+    product = "{ { SELECT (COUNT(*) AS ?count) { ?a :p ?b . ?c :p ?d . ?e :p ?f . ?g :p ?h } } }"
+    limits = {"update_s": 1.0}
+    broker = reloadable(*data, limits=limits)
+    update(broker, f"INSERT DATA {{ :s :p {', '.join(map(str, range(1000)))} }}")
+    if is_on_follower:
+        broker = reloadable("--follow", broker.http, limits=limits)
+    broker.reload(limits=limits, inputs={"readings": good | {"update": good["update"].replace("{}", product)}})
+    wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
+    publish_readings(mosquitto, [1, 2])
+    wait_until(lambda: broker.health()["inputs"]["refused"] == 2)
+    assert "limits.update_s" in broker.health()["problems"]["inputs"]["reason"]
+    broker.reload(limits=limits, inputs={"readings": good})
+    assert run_connectors_command(broker, "retry", "readings").exit_code == 0
+    assert (fetch_readings(broker), broker.health()["status"]) == ([1, 2], "ok")
+
+
+@pytest.mark.slow
 def test_renamed_connectors_wait_until_they_name_their_state(reloadable, data, mosquitto, receiver):
     source, sink = build_input_settings(build_url(mosquitto)), build_output(receiver, "SELECT ?n { ?r <urn:n> ?n }")
     broker = reloadable(*data, inputs={"a": source}, outputs={"a": sink})
@@ -246,6 +289,7 @@ def test_new_secret_reaches_only_its_output(reloadable, receiver, tmp_path):
     set_value(broker, "a", 2)
     wait_until(lambda: len(receiver.came) == 4)
     assert broker.health()["outputs"]["of"]["plain"]["sent"] >= 1
+    wait_until(lambda: broker.health()["outputs"]["sent"] == 4)  # the total includes the replaced output
     (request,) = (request for request in receiver.came if request.body == b"2")
     content = f"{request.id}.{request.headers['webhook-timestamp']}.2".encode()
     signature = base64.b64encode(hmac.digest(base64.b64decode("B" * 32), content, "sha256")).decode()

@@ -7,6 +7,7 @@ import contextlib
 import uuid
 
 import pytest
+from aiokafka import AIOKafkaProducer
 from support.connectors import changing_settings, running_connectors
 from support.feeds import FeedServer, build_feed_settings, build_post_settings, encode_readings
 from support.numbered_readings import build_input_settings, publish_readings
@@ -83,23 +84,33 @@ class Site:
 async def site(request, engine, tmp_path):
     """Yield a running `Site` of the kind in `request.param`. Its `send` does not wait for the outcome."""
 
+    def send_with(send_one):
+        return lambda *numbers: senders.extend(asyncio.create_task(send_one(number)) for number in numbers)
+
     async def post(number):
         with contextlib.suppress(BrokerError):
             await site.connectors.apply_post(Post("a", encode_readings(number)))
 
+    senders = []
     async with contextlib.AsyncExitStack() as stack:
         if request.param == "mqtt":
             mosquitto = request.getfixturevalue("mosquitto")
             site = Site(engine, tmp_path, build_input_settings(f"mqtt://127.0.0.1:{mosquitto.port}/readings/+"))
             site.send = lambda *numbers: publish_readings(mosquitto, numbers)
+        elif request.param == "kafka":
+            address = request.getfixturevalue("kafka").address
+            topic = uuid.uuid4().hex
+            producer = await stack.enter_async_context(AIOKafkaProducer(bootstrap_servers=address))
+            await producer.partitions_for(topic)  # creates the topic
+            site = Site(engine, tmp_path, build_input_settings(f"kafka://{address}/{topic}"))
+            site.send = send_with(lambda number: producer.send(topic, b"%d" % number))
         elif request.param == "feed":
             feed = stack.enter_context(FeedServer())
             site = Site(engine, tmp_path, build_feed_settings(feed.url))
             site.send = lambda *numbers: setattr(feed, "document", encode_readings(*numbers))
         else:
-            posts = []
             site = Site(engine, tmp_path, build_post_settings())
-            site.send = lambda *numbers: posts.extend(asyncio.create_task(post(number)) for number in numbers)
+            site.send = send_with(post)
         running = running_connectors(site.build_config("old"), engine.scheduler, site)
         site.connectors = await stack.enter_async_context(running)
         if request.param == "mqtt":
@@ -113,6 +124,9 @@ def short_backoff(monkeypatch):
     monkeypatch.setattr(Backoff, "next_delay_s", lambda _: 0.01)
 
 
+KAFKA = pytest.param("kafka", marks=[pytest.mark.slow, pytest.mark.timeout(300)])
+
+
 def for_kinds(*kinds):
     return pytest.mark.parametrize("site", kinds, indirect=True)
 
@@ -120,7 +134,7 @@ def for_kinds(*kinds):
 with_and_without_reconnect = pytest.mark.parametrize("more", [{}, {"timeout_s": 99}], ids=["in place", "reconnect"])
 
 
-@for_kinds("mqtt", "feed", "post")
+@for_kinds("mqtt", KAFKA, "feed", "post")
 @with_and_without_reconnect
 async def test_old_updates_end_before_the_commit_and_new_ones_begin_after_it(site, more):
     site.may_proceed.clear()
@@ -132,7 +146,7 @@ async def test_old_updates_end_before_the_commit_and_new_ones_begin_after_it(sit
     assert site.events == sorted(site.events, key=["old", "commit", "new"].index)
 
 
-@for_kinds("mqtt", "post")
+@for_kinds("mqtt", KAFKA, "post")
 @with_and_without_reconnect
 @pytest.mark.parametrize("is_refused", [False, True])
 async def test_messages_during_a_commit_get_the_settings_that_follow_it(site, readings, more, is_refused):
@@ -158,7 +172,7 @@ async def test_retry_changes_its_settings_between_two_messages(site, readings):
     assert (site.events, await readings()) == (["old", "commit", "commit", "new", "new"], [1, 2, 3])
 
 
-@for_kinds("mqtt")
+@for_kinds("mqtt", KAFKA)
 @pytest.mark.parametrize("path", ["$body", "$.missing"])
 async def test_batch_with_a_lost_response_is_not_applied_again_by_new_settings(site, readings, path):
     site.error = UpdateOutcomeUnknown("the response was lost")
@@ -172,7 +186,7 @@ async def test_batch_with_a_lost_response_is_not_applied_again_by_new_settings(s
     assert await readings() == [*range(10)]
 
 
-@for_kinds("mqtt", "feed")
+@for_kinds("mqtt", KAFKA, "feed")
 async def test_overload_sets_nothing_aside_and_a_reload_ends_the_wait(site, readings, monkeypatch):
     monkeypatch.setattr(Backoff, "next_delay_s", lambda _: 0 if len(site.events) < 10 else 3600)
     site.error = DeadlineExceeded("the request has waited too long in the queue")
@@ -184,7 +198,11 @@ async def test_overload_sets_nothing_aside_and_a_reload_ends_the_wait(site, read
     assert await readings() == [1]
 
 
-@pytest.mark.parametrize(("site", "attempt_count"), [("mqtt", 3), ("feed", 3), ("post", 1)], indirect=["site"])
+@pytest.mark.parametrize(
+    ("site", "attempt_count"),
+    [("mqtt", 3), pytest.param("kafka", 3, marks=KAFKA.marks), ("feed", 3), ("post", 1)],
+    indirect=["site"],
+)
 async def test_update_that_always_times_out_is_set_aside_and_reported(site, readings, attempt_count):
     site.error = UpdateTimedOut("longer than limits.update_s")
     for number in 1, 2:
@@ -198,7 +216,7 @@ async def test_update_that_always_times_out_is_set_aside_and_reported(site, read
     assert (await readings(), site.health()["set_aside"], site.health()["trouble"]) == ([1, 2], 0, "")
 
 
-@for_kinds("mqtt")
+@for_kinds("mqtt", KAFKA)
 async def test_update_that_times_out_once_is_applied(site, readings, monkeypatch):
     monkeypatch.setattr(Backoff, "next_delay_s", lambda _: setattr(site, "error", None) or 0)
     for number in range(1, 5):

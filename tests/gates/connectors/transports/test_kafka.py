@@ -208,9 +208,12 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
     settings = (
         *(
             f"--set=inputs.seen.{name}"
-            for name in (f"url={place}/rooms", f"jsap={write_counter_profile(tmp_path)}", "id=SEEN")
+            for name in (f"url={place}/rooms{kills}", f"jsap={write_counter_profile(tmp_path)}", "id=SEEN")
         ),
-        *(f"--set=outputs.all.{name}" for name in (f"url={place}/all", "query=SELECT ?n { <urn:a> <urn:seen> ?n }")),
+        *(
+            f"--set=outputs.all.{name}"
+            for name in (f"url={place}/all{kills}", "query=SELECT ?n { <urn:a> <urn:seen> ?n }")
+        ),
     )
     producer = AIOKafkaProducer(bootstrap_servers=kafka.address)
     await producer.start()
@@ -223,7 +226,7 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
     try:
         for _ in range(kills):
             for _ in range(250):
-                await producer.send("rooms", b'{"room": "urn:a", "by": 1}')
+                await producer.send(f"rooms{kills}", b'{"room": "urn:a", "by": 1}')
             await producer.flush()
             await asyncio.sleep(3 * rng.random())
             broker.kill()
@@ -245,6 +248,6 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
         rows = accumulate_notifications(decode_broker_message(record.value) for record in records)
         return [row[0].value for row in rows] == [total]
 
-    records = await committed(kafka, "all", has_final_count)
+    records = await committed(kafka, f"all{kills}", has_final_count)
     assert [decode_broker_message(record.value).sequence for record in records] == [*range(len(records))]
     assert has_final_count(records)
