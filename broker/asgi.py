@@ -30,6 +30,7 @@ from triplewire.broker.errors import (
     ShuttingDown,
 )
 from triplewire.broker.runtime.loopback import is_loopback
+from triplewire.broker.server import routes
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.wiring import Broker
@@ -45,7 +46,7 @@ from triplewire.gates.http.origin_check import (
     ProxyLoginCheckMiddleware,
     refuse_request,
 )
-from triplewire.gates.origins import OriginPolicy, create_cookie_policy
+from triplewire.gates.origins import OriginPolicy, create_cookie_policy, describe_exposure_to_web_pages
 from triplewire.gates.tls import ServerCertificate
 
 __all__ = ["BrokerApplication", "Grant", "create_app"]
@@ -158,12 +159,12 @@ class BrokerApplication:
 
     @contextlib.asynccontextmanager
     async def _open_gates(self, broker: Broker, tls: ServerCertificate | None) -> AsyncIterator[ListeningAddresses]:
-        public = HostedGates(broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits)
-        private = broker.create_in_process_gates()
-        if self._authorize is not None:
-            broker.exposure_warning = ""
-        if broker.exposure_warning:
-            log.warning("Triplewire: %s", broker.exposure_warning)
+        warning = describe_exposure_to_web_pages(broker.config) if self._authorize is None else ""
+        if warning:
+            log.warning("Triplewire: %s", warning)
+        router = routes.create_router(broker, warning)
+        public = HostedGates(router, routes.create_websocket_gate(broker).serve_asgi, self._config.limits)
+        private = routes.create_in_process_gates(broker)
         async with broker.streams.serve(tls, open_port=self._open_stream_port) as stream_addresses:
             self._gates = self._add_access_checks(public, broker.origin_policy)
             self._transport = InProcessTransport(private)

@@ -11,6 +11,9 @@ and a takeover on Kafka all take the parts, in a fixed order, through the same p
 4. **Commit.** One call on the core thread switches all parts, so each request meets either the old settings or the new.
    If one change fails, the earlier ones are undone.
 
+A start or a takeover cannot wait for a confirmation. It *holds* the harmful changes back, applies the rest, and says in
+`/health` how to confirm. So a part must compare with what it has stored, and not only with the settings in force.
+
 `broker/server/parts/part.py` has the interface of a part, and `broker/server/settings/applying.py` runs the phases.
 """
 
@@ -39,10 +42,17 @@ class Transaction:
     Attributes:
         undo: The callbacks that restore the old settings, on the core thread, if a later change fails.
         outcome: The result and the notifications of what the changes have written to the dataset so far.
+        is_final: Whether the new settings stay in force whatever follows.
     """
 
-    undo: contextlib.ExitStack
+    undo: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     outcome: CoreRequestOutcome = field(default_factory=CoreRequestOutcome)
+    is_final: bool = False
+
+    def make_final(self) -> None:
+        """Drop the callbacks in `undo`, because a change has done what cannot be undone. No later one may fail."""
+        self.undo.pop_all()
+        self.is_final = True
 
 
 class Change:
@@ -75,6 +85,9 @@ class Change:
         Raises:
             BrokerError, ConfigError: The new settings cannot be put in force.
         """
+
+    def adopt(self) -> None:
+        """Switch what belongs to the event loop, right after all changes are committed. This must not raise."""
 
 
 @dataclass(frozen=True, slots=True)

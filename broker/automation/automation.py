@@ -15,7 +15,7 @@ All of this happens only during a *term*, while the broker is the writer.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -27,6 +27,7 @@ from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter, Overloaded, RequestTooLarge
+from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
@@ -38,47 +39,46 @@ from triplewire.broker.model import (
     UpdateResult,
 )
 from triplewire.broker.rights import Rights, graph_name_for_rights
-from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
+from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 from triplewire.broker.telemetry.tracing import Trace
 
 from .append_guard import AppendGuard
+from .expiry_rule import ExpiryRule
 from .loops import NO_CHAIN, TriggerChain
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
 from .runner import TriggerRunner
+from .trigger import Trigger
 from .trigger_update import TriggerUpdate
 
 if TYPE_CHECKING:
     from .constraints import ConstraintRunner
 
 _DERIVING_COMPONENTS = {DerivedKind.INFERRED: "inference", DerivedKind.REPORT: "validation"}
-_TRIGGER_TOTALS = ("runs", "solutions", "waiting", "remaining", "failures", "stopped")
-_RETENTION_TOTALS = ("watched", "expired", "quads", "invalid", "failures")
 
 
 class Automation:
     """A `RequestExecutor` that adds triggers, retention and SPARQL constraints to a core.
 
-    It also checks the derived graphs when the broker takes over as the writer.
-
-    Raises:
-        InvalidSetting: A trigger or a retention policy is invalid.
+    It also checks the derived graphs when the broker takes over as the writer. It has no work until `reconfigure`.
     """
 
-    def __init__(self, core: Core, store: EmbeddedStore, config: Config) -> None:
+    def __init__(self, core: Core, store: EmbeddedStore) -> None:
         self.clock = core.clock
         self._deletion_clock = store.dataset.deletion_clock
         self._core = core
         self._store = store
-        self._runner = TriggerRunner(core, store, config, self._record_trigger_write, self._take_constraint_messages)
+        self._runner = TriggerRunner(core, store, self._record_trigger_write, self._take_constraint_messages)
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
-        self._replace_constraints()
         self._policies: list[RetentionPolicy] = []
         self._guards: dict[RetentionPolicy, AppendGuard] = {}
-        self._replace_policies(config, ())
+        self._trigger_totals = SectionTotals(
+            counters=("runs", "solutions", "failures"), gauges=("waiting", "remaining", "stopped")
+        )
+        self._retention_totals = SectionTotals(counters=("expired", "quads", "failures"), gauges=("watched", "invalid"))
         core.add_write_check(self._check_write)
         # By policy, the runs that have written expired times which it has yet to delete.
         self._chains_of_expired_times: dict[str, TriggerChain] = {}
@@ -192,6 +192,7 @@ class Automation:
         self,
         config: Config,
         trigger_updates: Mapping[str, TriggerUpdate],
+        expiry_rules: Mapping[str, ExpiryRule],
         unchanged_sections: Container[str],
         outcome: CoreRequestOutcome,
     ) -> CoreRequestOutcome:
@@ -200,6 +201,7 @@ class Automation:
         Args:
             config: The new settings.
             trigger_updates: The update of each enabled trigger in those settings.
+            expiry_rules: The rule of each policy that is to run.
             unchanged_sections: The sections that continue undisturbed, such as `triggers.alarm`.
             outcome: The outcome of the write that has adapted the derived graphs to the same settings.
 
@@ -208,9 +210,8 @@ class Automation:
         """
         messages = self._runner.receive_request_outcome(outcome)
         self._replace_constraints()
-        kept_triggers = {name for name in trigger_updates if f"triggers.{name}" in unchanged_sections}
-        self._runner.replace_triggers(trigger_updates, config.triggers, kept_triggers)
-        self._replace_policies(config, unchanged_sections)
+        self._replace_triggers(config, trigger_updates, unchanged_sections)
+        self._replace_policies(expiry_rules, unchanged_sections)
         self._chains_of_expired_times = {
             name: chain
             for name, chain in self._chains_of_expired_times.items()
@@ -232,21 +233,34 @@ class Automation:
         self._stale_kinds = None
         self._recompute_retry.reset()
 
-    def _replace_policies(self, config: Config, unchanged_sections: Container[str]) -> None:
+    def _replace_triggers(
+        self, config: Config, updates: Mapping[str, TriggerUpdate], unchanged_sections: Container[str]
+    ) -> None:
+        kept_names = {name for name in updates if f"triggers.{name}" in unchanged_sections}
+        for trigger in self._runner.triggers.values():
+            if trigger.name not in updates:
+                self._trigger_totals.remove(trigger.name)
+        self._runner.replace_triggers(updates, config.triggers, kept_names)
+        for trigger in self._runner.triggers.values():
+            if trigger.name not in kept_names:
+                self._trigger_totals.add(trigger.name, partial(_read_state, trigger, self.clock))
+
+    def _replace_policies(self, rules: Mapping[str, ExpiryRule], unchanged_sections: Container[str]) -> None:
         guards = {}
         for policy, guard in self._guards.items():
-            if f"retention.{policy.name}" in unchanged_sections:
+            if policy.name in rules and f"retention.{policy.name}" in unchanged_sections:
                 guards[policy] = guard
             else:
                 policy.detach()
+                self._retention_totals.remove(policy.name)
         policies = {policy.name: policy for policy in guards}
-        prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
-        for name, section in config.retention.items():
-            if section.is_enabled and name not in policies:
-                policy = policies[name] = RetentionPolicy(name, section, prologue, self._store)
+        for name, rule in rules.items():
+            if name not in policies:
+                policy = policies[name] = RetentionPolicy(name, rule, self._store)
                 guards[policy] = AppendGuard(policy)
+                self._retention_totals.add(name, partial(_read_state, policy, self._deletion_clock.read_ns))
         self._guards = guards
-        self._policies = [policies[name] for name in config.retention if name in policies]
+        self._policies = [policies[name] for name in rules]
 
     # --- scheduled work -----------------------------------------------------------------------------------------
 
@@ -330,20 +344,23 @@ class Automation:
 
     # --- status, for any thread ---------------------------------------------------------------------------------
 
-    def health(self) -> dict[str, Any]:
-        """Return the `triggers` and `retention` sections of the health report, if the broker has any."""
+    def status(self) -> Status:
+        """Report on the triggers, policies and SPARQL constraints that there are. Only a writer has problems."""
         report = {}
-        if triggers := {trigger.name: trigger.health(self.clock()) for trigger in self._runner.triggers.values()}:
-            report["triggers"] = _add_totals(triggers, _TRIGGER_TOTALS)
-        if policies := {policy.name: policy.health(self._deletion_clock.read_ns()) for policy in self._policies}:
-            lag_s = max(policy["lag_s"] for policy in policies.values())
-            report["retention"] = {"lag_s": lag_s, **_add_totals(policies, _RETENTION_TOTALS)}
-        return report
-
-    def describe_constraints(self) -> dict[str, Any]:
-        """Return the state of the SPARQL constraints, which is empty if this broker evaluates none."""
-        constraints = self._constraints
-        return {} if constraints is None or self._announced_term is None else constraints.health()
+        if (triggers := self._trigger_totals.report())["of"]:
+            report["triggers"] = triggers
+        if (policies := self._retention_totals.report())["of"]:
+            report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
+        if self._announced_term is None:
+            return Status(report)
+        problems = dict.fromkeys(_DERIVING_COMPONENTS.values(), "")
+        problems |= {component: describe_troubles(section) for component, section in report.items()}
+        if (constraints := self._constraints) is not None:
+            report["validation"] = constraints.health()
+            problems["validation"] = constraints.describe_problem()
+        for kind in (self._stale_kinds or [])[:1]:
+            problems[_DERIVING_COMPONENTS[kind]] = self._recompute_retry.error
+        return Status(report, problems)
 
     def describe_triggers(self, rights: Rights) -> list[dict[str, Any]]:
         """Return the text and the latest runs of each trigger.
@@ -359,25 +376,6 @@ class Automation:
             for trigger in self._runner.triggers.values()
         ]
 
-    def health_problems(self) -> dict[str, str]:
-        """Return the names and errors of the failing triggers and policies, by component.
 
-        An empty text is no problem.
-        """
-        if self._announced_term is None:
-            return {}
-        problems = dict.fromkeys(_DERIVING_COMPONENTS.values(), "")
-        if (constraints := self._constraints) is not None:
-            problems["validation"] = constraints.describe_problem()
-        for kind in (self._stale_kinds or [])[:1]:
-            problems[_DERIVING_COMPONENTS[kind]] = self._recompute_retry.error
-        return problems | {
-            component: "; ".join(
-                f"{name}: {state['trouble']}" for name, state in section["of"].items() if state["trouble"]
-            )
-            for component, section in self.health().items()
-        }
-
-
-def _add_totals(states: dict[str, dict[str, Any]], counters: Iterable[str]) -> dict[str, Any]:
-    return {**{name: sum(state[name] for state in states.values()) for name in counters}, "of": states}
+def _read_state(section: Trigger | RetentionPolicy, clock: Callable[[], int]) -> dict[str, Any]:
+    return section.health(clock())

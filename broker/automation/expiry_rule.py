@@ -54,6 +54,25 @@ class ExpiryRule:
         """Check whether the policy deletes from a graph."""
         return graph in self.graphs if self.graphs else not is_spared_by_default(graph)
 
+    def describe_reach(self) -> dict[str, object]:
+        """Return what the rule deletes, as a value for JSON."""
+        graphs = self._list_graph_names()
+        return {"time_property": self.time_property.value, "graphs": graphs, "max_age_ns": self.max_age_ns}
+
+    def is_within(self, reach: object) -> bool:
+        """Check whether a rule with this result of `describe_reach` is certain to delete all that this rule deletes."""
+        match reach:
+            case {"time_property": self.time_property.value, "graphs": list(graphs), "max_age_ns": int(max_age_ns)}:
+                if graphs:
+                    covers_graphs = bool(self.graphs) and all(name in graphs for name in self._list_graph_names())
+                else:
+                    covers_graphs = not any(map(is_spared_by_default, self.graphs))
+                return covers_graphs and max_age_ns <= self.max_age_ns
+        return False
+
+    def _list_graph_names(self) -> list[str]:
+        return sorted(graph.value if isinstance(graph, NamedNode) else "default" for graph in self.graphs)
+
     def is_time_quad(self, quad: Quad) -> bool:
         """Check whether a quad has the time property, in a graph that the policy covers."""
         return quad.predicate == self.time_property and self.covers_graph(quad.graph_name)

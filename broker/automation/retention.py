@@ -22,10 +22,8 @@ from typing import Any
 
 from pyoxigraph import Quad
 
-from triplewire.broker.config import RetentionConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.deadlines import NS_PER_SECOND
 
@@ -51,16 +49,13 @@ class RetentionPolicy:
     """One section `[retention.NAME]`, with the queue of the times that it watches. Only the core changes it.
 
     All times that it takes and returns are those of the dataset's `DeletionClock`.
-
-    Raises:
-        InvalidSetting: An IRI or the duration is invalid.
     """
 
-    def __init__(self, name: str, config: RetentionConfig, prologue: Prologue, store: EmbeddedStore) -> None:
+    def __init__(self, name: str, rule: ExpiryRule, store: EmbeddedStore) -> None:
         self.name = name
         self._store = store
         self._clock = store.dataset.deletion_clock.read_ns
-        self._rule = ExpiryRule(f"retention.{name}", config, prologue)
+        self._rule = rule
         self._retry = RetrySchedule(f"the retention policy {name}")
         self._window = ExpiryWindow(name, self._rule, store)
         self._batch_size = _MIN_BATCH_SIZE

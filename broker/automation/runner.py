@@ -19,7 +19,7 @@ from functools import partial
 from itertools import count
 from typing import TypeAlias
 
-from triplewire.broker.config import Config, TriggerConfig
+from triplewire.broker.config import TriggerConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError
@@ -43,7 +43,7 @@ from .batches import choose_batch
 from .loops import NO_CHAIN, TriggerChain
 from .retry import is_due
 from .trigger import Cause, Trigger
-from .trigger_update import TriggerUpdate, load_trigger_update
+from .trigger_update import TriggerUpdate
 
 _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
 
@@ -61,24 +61,16 @@ class TriggerRunner:
 
     `on_run` is called with the delta and the chain of each batch that a trigger has written. Each outcome first passes
     `filter_outcome`, which takes out the messages for the broker's other subscriptions.
-
-    Raises:
-        InvalidSetting: A trigger is invalid.
     """
 
     def __init__(
         self,
         core: Core,
         store: EmbeddedStore,
-        config: Config,
         on_run: Callable[[QuadDelta, TriggerChain], None],
         filter_outcome: Callable[[CoreRequestOutcome], CoreRequestOutcome],
     ) -> None:
-        self.triggers: dict[SubscriberId, Trigger] = {
-            name: Trigger(name, load_trigger_update(name, trigger, config), trigger.max_depth)
-            for name, trigger in config.triggers.items()
-            if trigger.is_enabled
-        }
+        self.triggers: dict[SubscriberId, Trigger] = {}
         self._core = core
         self._store = store
         self._on_run = on_run

@@ -26,6 +26,10 @@ retains the records after it. When a start or a reload opens the history, `catch
 the dataset (`views`), and then runs them through the dataflow in order. That covers a kill, an offline load, a restored
 backup, and the time for which a follower was down.
 
+**A new definition.** `inspection` first looks for signs of a typo. The replay and the evaluation of the query then run
+beside the updates (`preparation`), and the history changes between two records (`switch`). A changed query also gets
+the records for which the earlier one gave no point (`correction`).
+
 **Reconciliation.** Recording the changed rows keeps a file correct only if it was correct before. Whenever that is in
 doubt, the query is evaluated in full (`present_rows`), and the file gets the points that it lacks (`recording`). This
 happens for a new file, after a change of the settings that decide what the query means, when the journal lacks the

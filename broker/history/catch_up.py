@@ -1,28 +1,28 @@
-"""Bringing a history's file up to the dataset when it is opened, while nothing else may write."""
+"""Replaying the records that a history's file lacks, in a thread and without changing the file."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
 import time
-from collections.abc import AsyncGenerator, Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
 from functools import partial
 
-from triplewire.broker.errors import Gone, InvalidSetting, JournalDamaged, RequestError, StoreError
+from triplewire.broker.errors import Gone, JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.broker.store.embedded import EmbeddedStore
 
+from .backlog import Backlog
 from .change import Change
-from .definition import HistoryDefinition
 from .edits import Edit
 from .file import HistoryFile
 from .points import Period, Position
+from .spool import Spool
 from .tracker import PointTracker
-from .views import PastView
-from .writer import BATCH_BYTES, estimate_bytes
+from .views import LaterWrites, PastView
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -36,19 +36,30 @@ class RecordSource:
             time in milliseconds that is not later than the first record's. It raises `Gone` if a record is unavailable.
         last_record_time_ms: The time of the dataset's last record, or 0 if it is unknown.
         is_shared: Whether other brokers write the journal, and so have the points from before this one's first start.
+        first_sequence: The oldest record that the journal has, or 0 if it is unknown.
     """
 
-    read_records: Callable[[int, int, int], AsyncGenerator[JournalRecord, None]]
+    read_records: Callable[[int, int, int], Generator[JournalRecord, None, None]]
     last_record_time_ms: int
     is_shared: bool
+    first_sequence: int = 0
 
     @classmethod
     def from_own_journal(cls, journal: Journal) -> RecordSource:
         """Create the source for a broker with a data directory."""
-        return cls(partial(_read_own_records, journal), journal.last_record_time_ms, is_shared=False)
+        return cls(
+            partial(_read_own_records, journal),
+            journal.last_record_time_ms,
+            is_shared=False,
+            first_sequence=journal.first_sequence_number,
+        )
+
+    def find_present_ms(self, last_record: Position) -> int:
+        """Return the time for the present values. The local clock may differ from the one of a shared journal."""
+        return last_record.time_ms if self.is_shared and last_record.time_ms else time.time_ns() // 1_000_000
 
 
-async def _read_own_records(journal: Journal, first: int, last: int, _: int) -> AsyncGenerator[JournalRecord, None]:
+def _read_own_records(journal: Journal, first: int, last: int, _: int) -> Generator[JournalRecord, None, None]:
     try:
         with journal.read(first - 1) as reader:
             for record in reader:
@@ -60,156 +71,144 @@ async def _read_own_records(journal: Journal, first: int, last: int, _: int) -> 
     raise Gone(f"the journal lacks record {last}")
 
 
-def check_query(definition: HistoryDefinition, store: EmbeddedStore) -> None:
-    """Raise `InvalidSetting` if a history's query cannot be evaluated."""
-    try:  # on no graph at all, Oxigraph only checks the query, as for functions that it lacks
-        store.scan_query(replace(definition.query, readable_graphs=frozenset()), lambda _: None)
-    except RequestError as error:
-        raise InvalidSetting(f"history.{definition.name}.query", error.description) from error
-
-
-def check_key_columns(definition: HistoryDefinition, file: HistoryFile) -> None:
-    """Raise `InvalidSetting` if the stored keys have another number of columns than the definition's."""
-    if (column_count := file.count_key_columns()) not in {None, len(definition.key_indexes)}:
-        raise InvalidSetting(
-            f"history.{definition.name}.key",
-            f"the keys in {file.path} have {column_count} columns; rename the history, or delete that file",
-        )
-
-
-@dataclass(slots=True)
 class CatchUp:
-    """The work of opening one history: replaying the records that its file lacks, and reconciling it if necessary."""
+    """The work of filling a backlog with the changes of the records up to its end.
 
-    definition: HistoryDefinition
-    file: HistoryFile
-    tracker: PointTracker
-    store: EmbeddedStore
-    source: RecordSource
+    Attributes:
+        tracker: The dataflow for those records.
+        replaces_points: Whether the file has missed records. It may then have values that the dataset has corrected
+            since, which a reconciliation must replace. After a mere change of the settings, the stored points stay.
+    """
 
-    async def run(self) -> None:
-        """Give the file the points of all records up to the dataset's last one, or note which period is missing.
+    def __init__(
+        self, backlog: Backlog, file: HistoryFile, store: EmbeddedStore, source: RecordSource, later_writes: LaterWrites
+    ) -> None:
+        self.tracker = PointTracker(backlog.definition)
+        self.replaces_points = not file.fingerprint
+        self._name = backlog.definition.name
+        self._backlog = backlog
+        self._end = backlog.end
+        self._file = file
+        self._store = store
+        self._source = source
+        self._later_writes = later_writes
+        self._quad_count = store.dataset.deleted_quad_tracker.current_quad_count  # before the first replayed record
+
+    def run(self, check_canceled: Callable[[], None], *, is_open: bool) -> bool:
+        """Fill the backlog, or note which period is missing. Return whether the file must also be reconciled.
+
+        A file that `is_open` gets all records anyway, but under the earlier definition.
 
         Raises:
-            InvalidSetting: The query cannot be evaluated, or the stored keys have another number of columns.
-            StoreError: The file cannot be written.
+            StoreError, OSError: A temporary file cannot be written.
         """
-        file, source = self.file, self.source
-        end = Position(self.store.dataset.last_sequence_number, source.last_record_time_ms)
-        now_ms = time.time_ns() // 1_000_000
-        # The local clock may differ from the one that stamps a shared journal's records.
-        present_ms = (end.time_ms or now_ms) if source.is_shared else now_ms
-        # A file that has missed records may have values that the dataset has corrected since, so a reconciliation must
-        # replace them. After a mere change of the settings, the stored points stay.
-        replaces_points = not file.fingerprint
-        if file.fingerprint != self.definition.fingerprint:
-            self._adopt_definition()
-        missing_period = None
-        if file.position is None:
-            if source.is_shared and end.sequence:
-                missing_period = Period.between_records(0, present_ms)
-        else:
-            try:
-                await self._replay_records(file.position, end)
-                replaces_points |= bool(self.tracker.error)
-            except Gone as error:
-                replaces_points = True
-                file.require_reconciliation(self.definition.graphs)
-                last_ms = present_ms if source.is_shared else end.time_ms
-                if last_ms and last_ms >= file.position.time_ms:
-                    missing_period = Period.between_records(file.position.time_ms, last_ms)
-                log.warning("history %s continues with the present values: %s", self.definition.name, error)
-        if not file.fingerprint:
-            self._reconcile(present_ms, missing_period, end, replaces_points=replaces_points)
+        file, backlog = self._file, self._backlog
+        start = self._end if is_open else file.position
+        if start is None:
+            if self._source.is_shared and self._end.sequence:
+                backlog.missing_period = Period.between_records(0, backlog.end_time_ms)
+            return True
+        is_changed = not backlog.definition.has_same_meaning(file.fingerprint)
+        if is_changed and file.fingerprint:
+            log.warning("history %s has a new query, key, value or time; its earlier points remain", self._name)
+        if not self._is_in_journal(start):
+            self._note_lost_records(
+                start, f"the journal no longer has the record {start.sequence} that the history has reached"
+            )
+            return True
+        try:
+            self._replay_records(self._find_start_of_correction(start) if is_changed else start, check_canceled)
+        except Gone as error:
+            if is_open:  # only the correction is impossible
+                self._note_doubtful_period(start)
+            else:
+                self._note_lost_records(start, str(error))
+            return True
+        self.replaces_points |= bool(self.tracker.error)
+        # An offline load into an empty dataset leaves no record.
+        was_loaded = not start.sequence and self._quad_count > 0 and not is_open and not file.has_keys()
+        return is_changed or was_loaded or bool(self.tracker.error)
 
-    def _adopt_definition(self) -> None:
-        """Check a new or changed definition against the file, and mark the file for a reconciliation."""
-        name = self.definition.name
-        check_query(self.definition, self.store)
-        check_key_columns(self.definition, self.file)
-        if self.file.fingerprint and not self.definition.has_same_settings(self.file.fingerprint):
-            log.warning("history %s has a new query, key, value or time; its earlier points remain", name)
-        self.file.require_reconciliation(self.definition.graphs)
+    def _note_lost_records(self, start: Position, reason: str) -> None:
+        self.replaces_points = True
+        last_ms = self._backlog.end_time_ms if self._source.is_shared else self._end.time_ms
+        if last_ms and last_ms >= start.time_ms:
+            self._backlog.missing_period = Period.between_records(start.time_ms, last_ms)
+        self._backlog.has_gap = True
+        log.warning("history %s continues with the present values: %s", self._name, reason)
 
-    # --- replaying ----------------------------------------------------------------------------------------------
+    def _find_start_of_correction(self, start: Position) -> Position:
+        """Return the last record that gave a point, or else the earliest from which the journal is complete."""
+        last = self._file.last_point.position
+        if last.sequence >= start.sequence:
+            return start
+        sequence = max(last.sequence, self._source.first_sequence - 1)
+        if sequence < start.sequence and (time_ms := self._read_record_time(sequence + 1, last.time_ms)) is not None:
+            start = Position(sequence, time_ms)
+        if start.sequence > last.sequence:
+            self._note_doubtful_period(start)
+        return start
 
-    async def _replay_records(self, start: Position, end: Position) -> None:
-        """Record the points of the records after `start`. Raise `Gone` if the journal does not have those.
+    def _note_doubtful_period(self, end: Position) -> None:
+        start_ms = self._file.last_point.stamp_us // 1000
+        end_ms = max(start_ms, end.time_ms or self._backlog.end_time_ms)
+        self._backlog.doubtful_period = Period.between_records(start_ms, end_ms)
+
+    def _is_in_journal(self, start: Position) -> bool:
+        """Check that the journal has not lost the record at `start`, or used its number again."""
+        if start.sequence > self._end.sequence:
+            return False
+        if not start.time_ms:
+            return True
+        if start.sequence == self._end.sequence and self._end.time_ms:
+            return start.time_ms == self._end.time_ms
+        # The journal may have deleted the record for its age, which is no sign of a loss.
+        return self._read_record_time(*start) in {None, start.time_ms}
+
+    def _read_record_time(self, sequence: int, not_before_ms: int) -> int | None:
+        try:
+            with contextlib.closing(self._source.read_records(sequence, sequence, not_before_ms)) as records:
+                return next(records).time_ms
+        except Gone:
+            return None
+
+    def _replay_records(self, start: Position, check_canceled: Callable[[], None]) -> None:
+        """Compute the changes of the records after `start`. Raise `Gone` if the journal does not have those.
 
         The records are read twice. The first pass reverts them in a `PastView`, which then shows the dataset as of
         `start`. The second pass applies them to that view one by one, and feeds the tracker.
         """
-        if not await self._is_in_journal(start, end):
-            raise Gone(f"the journal no longer has the record {start.sequence} that the history has reached")
-        quad_count = self.store.dataset.deleted_quad_tracker.current_quad_count
-        if start.sequence == end.sequence:
-            self._check_for_initial_load(start, quad_count)
+        if start.sequence == self._end.sequence:
             return
-        log.info("history %s is catching up with %d records", self.definition.name, end.sequence - start.sequence)
-        read_records = partial(self.source.read_records, start.sequence + 1, end.sequence, start.time_ms)
+        log.info("history %s is catching up with %d records", self._name, self._end.sequence - start.sequence)
+        read_records = partial(self._source.read_records, start.sequence + 1, self._end.sequence, start.time_ms)
+        changes: Spool[Change] = Spool()
         with (
             translate_sqlite_errors(StoreError, "a temporary file"),
-            contextlib.closing(PastView(self.store)) as view,
+            contextlib.closing(PastView(self._store, self._later_writes)) as view,
         ):
-            async with contextlib.aclosing(read_records()) as records:
-                async for record in records:
+            with contextlib.closing(read_records()) as records:
+                for record in records:
+                    check_canceled()
                     delta = record.to_quad_delta()
-                    quad_count += len(delta.deleted) - len(delta.inserted)
+                    self._quad_count += len(delta.deleted) - len(delta.inserted)
                     view.apply(self.tracker.select_relevant_quads(delta).inverse())
-            self._check_for_initial_load(start, quad_count)
-            try:
-                async with contextlib.aclosing(read_records()) as records:
-                    await self._record_points(records, view, end)
-            finally:
-                self.tracker.reset()
+            with contextlib.closing(read_records()) as records:
+                for record in records:
+                    check_canceled()
+                    view.revert_later_writes()
+                    if (change := self._compute_change(record, view)) is not None:
+                        change.position = Position(record.sequence_number, record.time_ms)
+                        changes.add(change)
+        self.tracker.reset()
+        self._backlog.past_changes = changes
 
-    async def _is_in_journal(self, start: Position, end: Position) -> bool:
-        """Check that the journal has not lost the record at `start`, or used its number again."""
-        if start.sequence > end.sequence:
-            return False
-        if not start.time_ms:
-            return True
-        if start.sequence == end.sequence and end.time_ms:
-            return start.time_ms == end.time_ms
-        try:
-            records = self.source.read_records(start.sequence, start.sequence, start.time_ms)
-            return [record.time_ms async for record in records] == [start.time_ms]
-        except Gone:  # the journal has deleted the record for its age, which is no sign of a loss
-            return True
-
-    def _check_for_initial_load(self, start: Position, quad_count: int) -> None:
-        """Have the file reconciled if an offline load has filled the empty dataset, which leaves no record."""
-        if not start.sequence and quad_count and self.file.count_key_columns() is None:
-            self.file.require_reconciliation(self.definition.graphs)
-
-    async def _record_points(self, records: AsyncGenerator[JournalRecord, None], view: PastView, end: Position) -> None:
-        changes: list[Change] = []
-        size = 0
-        async for record in records:
-            if (change := self._compute_change(record, view, end)) is not None:
-                changes.append(change)
-                size += estimate_bytes(change)
-            if size >= BATCH_BYTES or record.sequence_number == end.sequence:
-                self.file.append(changes, Position(record.sequence_number, record.time_ms))
-                changes = []
-                size = 0
-
-    def _compute_change(self, record: JournalRecord, view: PastView, end: Position) -> Change | None:
+    def _compute_change(self, record: JournalRecord, view: PastView) -> Change | None:
         if (edit := Edit.decode(record.history_edit)) is not None:
-            return Change(record.time_ms, edit=edit) if edit.history == self.definition.name else None
+            return Change(record.time_ms, edit=edit) if edit.history == self._name else None
         delta = record.to_quad_delta()
         view.apply(self.tracker.select_relevant_quads(delta))
         change = self.tracker.compute_change(delta, view, record.time_ms)
         if change is not None and change.needs_reconciliation:  # the query can be evaluated only on the last state
-            change.missing_period = Period.between_records(record.time_ms, max(record.time_ms, end.time_ms))
+            change.missing_period = Period.between_records(record.time_ms, max(record.time_ms, self._end.time_ms))
         return change
-
-    # --- reconciling --------------------------------------------------------------------------------------------
-
-    def _reconcile(self, time_ms: int, missing_period: Period | None, end: Position, *, replaces_points: bool) -> None:
-        # The present values must be the newest, even if the journal has lost its last records.
-        time_ms = max(time_ms, self.file.last_stamp_ms)
-        if missing_period is not None and self.definition.time_index is None:  # it ends with the present values
-            missing_period = missing_period._replace(end_us=min(missing_period.end_us or 0, time_ms * 1000))
-        present_rows = self.tracker.scan_present_rows(self.store, replaces_points=replaces_points)
-        self.file.append([Change(time_ms, missing_period=missing_period, present_rows=present_rows)], end)

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import chain
 
 from .edits import Edit
-from .points import KeyedPoint, Period
+from .points import KeyedPoint, Period, Position
 from .present_rows import PresentRows
+
+_BYTES_PER_POINT = 300  # in the queue, besides its texts
+BATCH_BYTES = 2 * 1024 * 1024
+_NO_POSITION = Position(0, 0)
 
 
 @dataclass(slots=True)
@@ -24,6 +29,7 @@ class Change:
         present_rows: All rows of the query after the record, with which the file is to be reconciled.
         edit: The edit that the record carries.
         is_dry_run: Whether to only count what the edit would change. Such a change has no record.
+        position: The record, which is set when the change enters a queue or a backlog.
     """
 
     time_ms: int
@@ -35,3 +41,14 @@ class Change:
     present_rows: PresentRows | None = None
     edit: Edit | None = None
     is_dry_run: bool = False
+    position: Position = _NO_POSITION
+
+
+def estimate_bytes(change: Change) -> int:
+    """Estimate the memory that a change takes."""
+    size = _BYTES_PER_POINT + (0 if change.edit is None else len(change.edit.arguments))
+    if change.present_rows is not None:
+        size += BATCH_BYTES  # the cache of its database
+    for key, _, value in chain(change.points, change.removed_points):
+        size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
+    return size

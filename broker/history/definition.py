@@ -10,8 +10,10 @@ from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.prologue import select_used_prefixes
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
+from triplewire.spu.dataflow.cost_warnings import WarningKind, find_cost_warnings
 from triplewire.spu.dataflow.network import DataflowLimits
 from triplewire.spu.dataflow.planner.queries import plan_query
 
@@ -26,7 +28,7 @@ class HistoryDefinition:
         key_columns: The names of the key's columns in responses.
         graphs: The graphs that the query reads, or None if it may read any.
         fingerprint: A text made of all settings that decide which points are recorded. The history's file stores it,
-            and is reconciled if it changes.
+            and is reconciled if its meaning changes.
 
     Raises:
         InvalidSetting: The query cannot be recorded, or another setting does not fit it.
@@ -69,9 +71,13 @@ class HistoryDefinition:
             ]
         )
 
-    def has_same_settings(self, fingerprint: str) -> bool:
-        """Check whether a fingerprint has the same query, key, value and time."""
-        return bool(json.loads(fingerprint)[:4] == json.loads(self.fingerprint)[:4])
+    def has_same_meaning(self, fingerprint: str) -> bool:
+        """Check whether a fingerprint differs at most in prefixes that the query does not use."""
+        return bool(fingerprint) and _remove_unused_prefixes(fingerprint) == _remove_unused_prefixes(self.fingerprint)
+
+    def is_cross_product(self) -> bool:
+        """Check whether the query combines patterns that nothing links."""
+        return any(warning.kind is WarningKind.CROSS_PRODUCT for warning in find_cost_warnings(self._planned_query))
 
     def _plan_query(self, analysis: QueryAnalysis) -> None:
         """Plan the query. Refuse it unless a record alone determines its changed rows, without any stored state."""
@@ -80,9 +86,10 @@ class HistoryDefinition:
         if analysis.time_dependence is not None:
             raise self._invalid("query", "it must not use NOW(); without `time`, a point has the time of its update")
         try:
-            self.plan, self.instance = plan_query(analysis)[:2]
+            self._planned_query = plan_query(analysis)
         except UnsupportedQuery as error:
             raise self._invalid("query", f"it needs full evaluation, which can skip values: {error}") from error
+        self.plan, self.instance = self._planned_query[:2]
         if self.plan.stages:
             raise self._invalid(
                 "query",
@@ -113,3 +120,10 @@ class HistoryDefinition:
 
     def _invalid(self, setting: str, reason: str) -> InvalidSetting:
         return InvalidSetting(f"history.{self.name}.{setting}", reason)
+
+
+def _remove_unused_prefixes(fingerprint: str) -> object:
+    match json.loads(fingerprint):
+        case [query, key, value, time, base_iri, prefixes, *rest]:
+            return [query, key, value, time, base_iri, select_used_prefixes(dict(prefixes), query), *rest]
+    return fingerprint

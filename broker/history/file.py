@@ -8,7 +8,8 @@ import logging
 import sqlite3
 import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -20,11 +21,13 @@ from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 
 from .change import Change
 from .competing_values import CompetingValues
+from .correction import DoubtfulRemovals, LastPoint, load_last_point, save_last_point
 from .editing import Editing
 from .edits import Edit, EditOutcome
 from .future_points import move_future_points
 from .point_store import PointBuffer, PointRow, PointStore
 from .points import NO_VALUE_TYPE, Position
+from .present_rows import PresentRows
 from .recent_points import RecentPoints
 from .recording import Recording
 from .schema import MAX_WAL_BYTES, connect_for_writing, convert_to_closed_format, convert_to_open_format
@@ -50,6 +53,7 @@ class FileState:
         stamp_ms: The time of the last record that had points.
         stamp_us: The time that the points of that record got, if they had none of their own.
         buffer: The unmerged points.
+        last_point: The record after which a corrected query is replayed.
         commit_count: The number of the last commit in `RecentPoints`, from which a response's cursor is made.
     """
 
@@ -58,6 +62,7 @@ class FileState:
     stamp_ms: int
     stamp_us: int
     buffer: PointBuffer
+    last_point: LastPoint
     commit_count: int = 0
 
 
@@ -76,9 +81,7 @@ class HistoryFile:
 
     Args:
         path: The file, which is created if it does not exist.
-        read_latest_s: For a history without `time`, a function that returns the time after which a point is in the
-            future. Pass None if and only if the history has `time`: the file has no other way to know that.
-        key_column_count: The number of terms in a key, which an edit must match.
+        read_latest_s: A function that returns the time after which a stamp is in the future.
 
     Attributes:
         position: The last record that the file on disk covers, or None if the file is new.
@@ -86,11 +89,11 @@ class HistoryFile:
         recorded_point_count: The points written since the file was opened.
     """
 
-    def __init__(self, path: Path, read_latest_s: Callable[[], float] | None = None, key_column_count: int = 1) -> None:
+    def __init__(self, path: Path, read_latest_s: Callable[[], float] = time.time) -> None:
         self.path = path
         self._read_latest_s = read_latest_s
-        self._has_time = read_latest_s is None
-        self._key_column_count = key_column_count
+        self._has_time = True
+        self._key_column_count = 1
         self.recorded_point_count = 0
         with translate_sqlite_errors(StoreError, str(path)):
             self._database = GuardedDatabase(path, partial(connect_for_writing, path))
@@ -101,6 +104,7 @@ class HistoryFile:
                 with self._database.use():
                     convert_to_open_format(self._database.connection)
                     self._competing_values = CompetingValues(self._database)
+                    last_point = load_last_point(self._database)
             except BaseException:
                 self._database.close()
                 raise
@@ -108,7 +112,10 @@ class HistoryFile:
         self.graphs: GraphSet = None if (names := json.loads(graphs)) is None else frozenset(names)
         self.recent_points = RecentPoints()
         self._series = SeriesTable(self._database)
-        self._state = self._committed_state = FileState(fingerprint, self.position, stamp_ms, stamp_us, PointBuffer({}))
+        last_point = last_point or LastPoint(Position(sequence or 0, time_ms), stamp_us)
+        self._state = self._committed_state = FileState(
+            fingerprint, self.position, stamp_ms, stamp_us, PointBuffer({}), last_point
+        )
         self._commit_lock = threading.Lock()  # makes a commit and its state appear at once
 
     def start_reading(self, connection: sqlite3.Connection) -> FileState:
@@ -127,11 +134,20 @@ class HistoryFile:
         """The size of the file with its write-ahead log. Any thread may read it."""
         return _read_size(self.path) + _read_size(Path(f"{self.path}-wal"))
 
-    def count_key_columns(self) -> int | None:
-        """Return the number of terms in the stored keys, or None if there are no keys."""
+    @property
+    def last_point(self) -> LastPoint:
+        """The last record that gave a point. Any thread may read it."""
+        return self._committed_state.last_point
+
+    def has_keys(self) -> bool:
+        """Check whether the file has any series."""
         with self._use_connection():
-            row = self._database.execute("SELECT key FROM series LIMIT 1").fetchone()
-        return None if row is None else int(row[0].count("\t")) + 1
+            return self._database.execute("SELECT 1 FROM series").fetchone() is not None
+
+    def adopt_columns(self, key_column_count: int, *, has_time: bool) -> None:
+        """Set the number of terms in a key, and whether rows have times of their own. The file stores neither."""
+        self._key_column_count = key_column_count
+        self._has_time = has_time
 
     # --- recording ----------------------------------------------------------------------------------------------
 
@@ -158,6 +174,35 @@ class HistoryFile:
         self.recorded_point_count += len(effects.rows) + effects.reconciled_point_count
         return effects.outcomes
 
+    def correct(self, changes: Iterable[Change], present_rows: PresentRows | None) -> None:
+        """Record those changes of a new query that lie between the last point and the position (`correction.py`).
+
+        `present_rows` are the rows after all of `changes`, or None if the changes do not reach back to the last point.
+        """
+        assert self.position is not None
+        last_point, count = self.last_point, 0
+        with self._transaction() as points:
+            recording = Recording(self._database, self._series, points, self._competing_values)
+            removals = None if present_rows is None else DoubtfulRemovals(recording, last_point.stamp_us)
+            # A reconciliation that stored nothing has advanced the stamp, which would look like a corrected clock.
+            self._state.stamp_ms = 0
+            self._state.stamp_us = last_point.stamp_us
+            for change in changes:
+                if change.edit is not None or change.position.sequence <= last_point.position.sequence:
+                    continue
+                if removals is not None:
+                    removals.compare_with_change(change)
+                if change.position.sequence <= self.position.sequence:
+                    effects = _Effects()
+                    self._apply_change(change, recording, effects)
+                    count += len(effects.rows)
+            if removals is not None and present_rows is not None:
+                removals.compare_with_rows(present_rows)
+            self._state.stamp_ms = max(self._state.stamp_ms, self._committed_state.stamp_ms)
+            self._state.commit_count = self.recent_points.prepare_unlisted_commit()
+        self.recent_points.confirm_commit()
+        self.recorded_point_count += count
+
     def _apply_change(self, change: Change, recording: Recording, effects: _Effects) -> None:
         if change.missing_period is not None:
             self._database.execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
@@ -168,13 +213,16 @@ class HistoryFile:
             effects.expires_cursors |= not change.is_dry_run
         elif change.present_rows is not None:
             stamp_us = self._advance_stamp(change.time_ms, recording.points, effects)
-            effects.reconciled_point_count += recording.reconcile(
-                change.present_rows, stamp_us, has_time=self._has_time
-            )
+            count = recording.reconcile(change.present_rows, stamp_us, has_time=self._has_time)
+            if count or change.present_rows.replaces_points:  # then the earlier records are of no use
+                self._state.last_point = LastPoint(change.position, stamp_us)
+            effects.reconciled_point_count += count
             effects.expires_cursors = True
             self._state.fingerprint = change.present_rows.fingerprint
         elif change.points or change.removed_points:
-            effects.rows += recording.record(change, self._advance_stamp(change.time_ms, recording.points, effects))
+            stamp_us = self._advance_stamp(change.time_ms, recording.points, effects)
+            effects.rows += recording.record(change, stamp_us)
+            self._state.last_point = LastPoint(change.position, stamp_us)
 
     def _apply_edit(self, edit: Edit, change: Change, points: PointStore) -> EditOutcome:
         try:
@@ -193,7 +241,7 @@ class HistoryFile:
         state = self._state
         if time_ms < state.stamp_ms:  # the clock has been corrected
             last_moved_us = None
-            if self._read_latest_s is not None:
+            if not self._has_time:
                 points.merge()
                 latest_us = int(self._read_latest_s() * 10**6)
                 last_moved_us = move_future_points(self._database.connection, time_ms * 1000, latest_us)
@@ -303,6 +351,7 @@ class HistoryFile:
                         "UPDATE state SET definition = ?, sequence = ?, record_time_ms = ?, stamp_ms = ?, stamp_us = ?",
                         (state.fingerprint, *(state.position or (None, 0)), state.stamp_ms, state.stamp_us),
                     )
+                    save_last_point(self._database, state.last_point)
                 state.buffer = points.finish()
                 with self._commit_lock:
                     connection.execute("COMMIT")

@@ -7,9 +7,7 @@ from typing import Any
 
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.rights import Rights
-from triplewire.broker.store.embedded import EmbeddedStore
 
-from .catch_up import CatchUp, RecordSource
 from .definition import HistoryDefinition
 from .file import HistoryFile
 from .schema import FILE_SUFFIX
@@ -23,9 +21,10 @@ def locate_history_file(directory: Path, name: str) -> Path:
 
 
 class History:
-    """A history that has caught up with the dataset. Create it with `open`.
+    """A history under one definition. The one for the next definition takes over its file and its writer.
 
     Attributes:
+        is_closed: Whether the history has been closed or replaced, so that nothing may read it any more.
         damage: The message for the health report after a read has found the file damaged, or an empty string.
     """
 
@@ -44,26 +43,6 @@ class History:
         self.clock = clock
         self.is_closed = False
         self.damage = ""
-
-    @classmethod
-    async def open(
-        cls, definition: HistoryDefinition, directory: Path, store: EmbeddedStore, source: RecordSource
-    ) -> History:
-        """Open or create a history's file, and bring it up to date. The dataset must not change meanwhile.
-
-        Raises:
-            InvalidSetting, StoreError: The file does not fit the settings, or cannot be used.
-        """
-        clock = store.dataset.deletion_clock
-        read_latest_s = clock.read_latest_s if definition.time_index is None else None
-        file = HistoryFile(locate_history_file(directory, definition.name), read_latest_s, len(definition.key_indexes))
-        tracker = PointTracker(definition)
-        try:
-            await CatchUp(definition, file, tracker, store, source).run()
-        except BaseException:
-            file.close()
-            raise
-        return cls(definition, file, tracker, HistoryWriter(definition, file, clock), clock)
 
     def is_readable_with(self, rights: Rights) -> bool:
         """Check whether a client may read every graph from which points have been or will be recorded."""
@@ -87,9 +66,7 @@ class History:
         }
 
     def close(self) -> None:
-        """Commit the waiting points, and close the file, unless that has been done."""
-        if self.is_closed:
-            return
+        """Commit the waiting points, and close the file."""
         self.is_closed = True
         self.writer.close()
         self.file.close()

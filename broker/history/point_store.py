@@ -11,6 +11,7 @@ points of a series always follow its merged ones, and a reader only concatenates
 
 from __future__ import annotations
 
+import sqlite3
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import chain
@@ -104,7 +105,9 @@ class PointStore:
         return PointBuffer(self._by_series, tuple(self._unsaved_rows), self._point_count, self._char_count)
 
 
-def insert_rows(database: GuardedDatabase, statement_start: str, rows: Sequence[tuple[Any, ...]]) -> int:
+def insert_rows(
+    database: GuardedDatabase | sqlite3.Connection, statement_start: str, rows: Sequence[tuple[Any, ...]]
+) -> int:
     """Insert rows in their order with a statement such as `INSERT INTO table`, and return how many were stored."""
     count = start = 0
     size = _ROWS_PER_STATEMENT

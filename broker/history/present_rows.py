@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from operator import itemgetter
 
+from .point_store import insert_rows
 from .points import KeyedPoint, Value
 
 
@@ -19,11 +20,13 @@ class PresentRows:
     Attributes:
         fingerprint: The `HistoryDefinition.fingerprint` that the file gets when it has been reconciled with the rows.
         replaces_points: Whether a row with a time of its own replaces a stored point with another value.
+        sequence: The record after which the query had these rows, if they are to follow later records.
     """
 
     def __init__(self, fingerprint: str, *, replaces_points: bool) -> None:
         self.fingerprint = fingerprint
         self.replaces_points = replaces_points
+        self.sequence = 0
         self._database = sqlite3.connect("", check_same_thread=False)  # in one transaction, which is never committed
         weakref.finalize(self, self._database.close)
         self._database.execute("CREATE TABLE points (key TEXT, time INTEGER, type INTEGER, number REAL, text TEXT)")
@@ -31,7 +34,23 @@ class PresentRows:
     def add(self, points: Iterable[KeyedPoint]) -> None:
         """Add the points of some rows."""
         rows = [(key, time_us, *value) for key, time_us, value in points]
-        self._database.executemany("INSERT INTO points VALUES (?, ?, ?, ?, ?)", rows)
+        insert_rows(self._database, "INSERT INTO points", rows)
+
+    def apply_record(self, sequence: int, added: Iterable[KeyedPoint], removed: Iterable[KeyedPoint]) -> None:
+        """Add and remove the points of the rows that a later record has changed."""
+        for key, time_us, value in removed:
+            self._database.execute("CREATE INDEX IF NOT EXISTS points_by_key ON points (key, time)")
+            self._database.execute(
+                "DELETE FROM points WHERE rowid = (SELECT rowid FROM points "
+                "WHERE key = ? AND time IS ? AND type = ? AND number IS ? AND text IS ?)",
+                (key, time_us, *value),
+            )
+        self.add(added)
+        self.sequence = sequence
+
+    def has_points(self) -> bool:
+        """Check whether any row has a point."""
+        return self._database.execute("SELECT 1 FROM points").fetchone() is not None
 
     def __iter__(self) -> Iterator[tuple[str, int | None, list[Value]]]:
         """Yield each key and time with its values, in the order of `PointTracker.convert_rows`."""

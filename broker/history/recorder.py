@@ -8,24 +8,26 @@ import sys
 import threading
 import time
 from collections import deque
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.journal.lock import DirectoryLock
+from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import JournalReplayRequest, QuadDelta
 from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 
-from .catch_up import RecordSource, check_key_columns, check_query
 from .change import Change
-from .definition import HistoryDefinition
 from .edits import Edit
 from .file import HistoryFile
 from .history import History, locate_history_file
 from .points import Period, Position
+from .preparation import Preparation
 from .schema import HISTORY_FOLDER
 from .views import PresentView
 
@@ -33,21 +35,22 @@ log = logging.getLogger("triplewire.broker.history")
 
 _Changes: TypeAlias = dict[History, Change | None]
 
-_HEALTH_TOTALS = ("recorded", "waiting", "skipped", "deleted", "failures", "size")
-
 
 class HistoryRecorder:
     """The dataset's `RecordListener`, which gives each history the change of each committed record.
 
-    Histories can be opened and closed while the broker runs. The dataset must not change during those calls, and on
-    Kafka all its records must be committed. Without any history, the recorder is detached from the dataset.
+    Without any history or preparation, the recorder is detached from the dataset. Its dictionaries and tuples are
+    replaced and never changed, so any thread may read them.
 
     Attributes:
-        histories: The open histories by name. The dictionary is replaced and never changed, so any thread may read it.
+        histories: The open histories by name.
+        totals: The counters of all histories.
     """
 
     def __init__(self, config: StoreConfig, store: EmbeddedStore) -> None:
         self.histories: dict[str, History] = {}
+        self.totals = SectionTotals(counters=("recorded", "skipped", "deleted", "failures"), gauges=("waiting", "size"))
+        self._preparations: tuple[Preparation, ...] = ()
         self._directory = Path(config.history_directory or Path(config.data, HISTORY_FOLDER))
         self._store = store
         self._view = PresentView(store)
@@ -57,89 +60,70 @@ class HistoryRecorder:
         self._uncommitted_records: deque[tuple[Position, _Changes]] = deque()
         self._committed_sequence = 0
 
-    def has_file(self, name: str) -> bool:
-        """Return whether a history has been recorded under this name, now or earlier."""
-        return locate_history_file(self._directory, name).exists()
+    def locate_file(self, name: str) -> Path:
+        """Return the path of a history's file, which need not exist."""
+        return locate_history_file(self._directory, name)
 
-    def check_definition(self, definition: HistoryDefinition) -> None:
-        """Raise as `open_history` would for a query or an existing file that cannot be used, but change nothing."""
-        check_query(definition, self._store)
-        if (history := self.histories.get(definition.name)) is not None:
-            check_key_columns(definition, history.file)
-        elif self.has_file(definition.name):
-            with contextlib.closing(HistoryFile(locate_history_file(self._directory, definition.name))) as file:
-                check_key_columns(definition, file)
+    def open_file(self, name: str) -> HistoryFile:
+        """Open or create the file of a history that is not open. Raise `StoreError` if it cannot be used."""
+        if self._directory_lock is None:
+            self._directory_lock = DirectoryLock(self._directory)
+            guard_file(self._directory_lock)
+            fsync_folder(self._directory.parent)
+        return HistoryFile(self.locate_file(name), self._store.dataset.deletion_clock.read_latest_s)
 
-    async def open_history(self, definition: HistoryDefinition, source: RecordSource | None) -> None:
-        """Bring a history's file up to the dataset, and record into it, in place of an open history of the same name.
-
-        Without `source`, read the broker's own journal. After an error, no history of that name is open.
-
-        Raises:
-            InvalidSetting, StoreError: The file does not fit the settings, or cannot be used.
-        """
-        dataset = self._store.dataset
-        if dataset.persistent_storage is not None:
-            source = RecordSource.from_own_journal(dataset.persistent_storage.journal)
-        assert source is not None
-        try:
-            self._attach()
-            # The earlier history stays listed meanwhile, so that the journal keeps its records.
-            if (earlier := self.histories.get(definition.name)) is not None:
-                earlier.close()
-            history = await History.open(definition, self._directory, self._store, source)
-        except BaseException:
-            self.close_history(definition.name)
-            raise
-        self.histories = {**self.histories, definition.name: history}
-
-    def close_history(self, name: str) -> None:
-        """Commit the waiting points of a history, if it is open, and close its file. The file stays."""
-        try:
-            if (history := self.histories.get(name)) is not None:
-                history.close()
-        finally:
-            self.histories = {other: history for other, history in self.histories.items() if other != name}
-            if not self.histories:
-                self._detach()
+    def end_preparations(self) -> None:
+        """Stop passing records to the preparations. Without a history, also release the dataset and the directory."""
+        self._preparations = ()
+        if not self.histories:
+            self._store.dataset.record_listener = None
+            if self._directory_lock is not None:
+                self._directory_lock.release()
+                self._directory_lock = None
 
     def close(self) -> None:
         """Commit the waiting points, and close all files."""
         self._store.dataset.record_listener = None
         with contextlib.ExitStack() as stack:
-            for name in self.histories:
-                stack.callback(self.close_history, name)
+            stack.callback(self.end_preparations)
+            stack.callback(self.switch_to, {})
+            for history in self.histories.values():
+                stack.callback(history.close)
 
-    def _attach(self) -> None:
-        if self._directory_lock is not None:
-            return
-        self._directory_lock = DirectoryLock(self._directory)
-        guard_file(self._directory_lock)
-        fsync_folder(self._directory.parent)
+    def _find_first_needed_sequence(self) -> int:
+        """Return the oldest record that the journal must keep for the histories. A preparation may need all."""
+        if self._preparations:
+            return 0
+        positions = [history.file.position for history in self.histories.values()]
+        return min((position.sequence for position in positions if position is not None), default=sys.maxsize)
+
+    # --- on the core thread -------------------------------------------------------------------------------------
+
+    def wait_for_commits(self) -> None:
+        """Wait until Kafka has committed all records, because a file must never get a point that may be rolled back.
+
+        Raises:
+            UpdateOutcomeUnknown: Another broker has become the writer.
+        """
         dataset = self._store.dataset
-        self._committed_sequence = dataset.last_sequence_number
+        if dataset.shared_journal_queue is not None:
+            self._store.sync()
+        self._release_committed_records(dataset.last_sequence_number)
+
+    def add_preparation(self, preparation: Preparation) -> None:
+        """Pass all further records to a preparation. Call `wait_for_commits` first."""
+        self._preparations += (preparation,)
+        dataset = self._store.dataset
         if dataset.persistent_storage is not None:
             dataset.persistent_storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
         if dataset.shared_journal_queue is not None:
             dataset.shared_journal_queue.on_commit = self._release_committed_records
         dataset.record_listener = self
 
-    def _detach(self) -> None:
-        self._store.dataset.record_listener = None
-        if self._directory_lock is not None:
-            self._directory_lock.release()
-            self._directory_lock = None
-
-    def _find_first_needed_sequence(self) -> int:
-        """Return the oldest record that the journal must keep for the histories.
-
-        While the first history is being opened, its position is unknown, so the journal must keep all records.
-        """
-        positions = [history.file.position for history in self.histories.values()]
-        sequences = [position.sequence for position in positions if position is not None]
-        return min(sequences, default=sys.maxsize if self._directory_lock is None else 0)
-
-    # --- on the core thread -------------------------------------------------------------------------------------
+    def switch_to(self, histories: dict[str, History]) -> None:
+        """Pass all further records to other histories, in place of the present ones and of the preparations."""
+        self.histories = histories
+        self._preparations = ()
 
     def wait_for_room(self) -> None:
         """Block until every history can take another change. Raise `Overloaded` if one cannot."""
@@ -149,6 +133,8 @@ class HistoryRecorder:
     def record_write(self, delta: QuadDelta, origin: str, sequence: int, time_ms: int) -> None:
         """Record a write that this broker has made."""
         position, changes = Position(sequence, time_ms), self._compute_changes(delta, origin, time_ms)
+        for preparation in self._preparations:
+            preparation.follow_record(delta, Edit.decode(origin), position)
         if self._store.dataset.shared_journal_queue is None:
             self._add_changes(position, changes)
             return
@@ -164,6 +150,12 @@ class HistoryRecorder:
         A new copy skips records, so the histories note the time since their last record as missing.
         """
         time_ms = request.time_ms or time.time_ns() // 1_000_000
+        for preparation in self._preparations:
+            if request.is_rollback or request.allows_sequence_gap:
+                preparation.fail("replication has rolled back or replaced the dataset")
+            else:
+                edit = Edit.decode(request.origin_client_id)
+                preparation.follow_record(request.delta, edit, Position(request.sequence_number, time_ms))
         if request.is_rollback:
             with self._commit_lock:
                 self._uncommitted_records.clear()  # this broker is no longer the writer, and undoes them all
@@ -198,7 +190,8 @@ class HistoryRecorder:
         if change is None or not change.needs_reconciliation:
             return change
         try:
-            present_rows = history.tracker.scan_present_rows(self._store, replaces_points=not delta.is_append_only)
+            scan = partial(self._store.scan_query, history.definition.query)
+            present_rows = history.tracker.scan_present_rows(scan, replaces_points=not delta.is_append_only)
         except BrokerError as error:
             log.error("history %s is reconciled at the next start: %s", history.definition.name, error)  # noqa: TRY400 - no bug
             return change
@@ -208,7 +201,7 @@ class HistoryRecorder:
         for history, change in changes.items():
             history.writer.add(change, position)
 
-    # --- on the event loop --------------------------------------------------------------------------------------
+    # --- on any thread ------------------------------------------------------------------------------------------
 
     def _release_committed_records(self, sequence: int) -> None:
         with self._commit_lock:
@@ -216,15 +209,7 @@ class HistoryRecorder:
             while self._uncommitted_records and self._uncommitted_records[0][0].sequence <= sequence:
                 self._add_changes(*self._uncommitted_records.popleft())
 
-    def health(self) -> dict[str, Any]:
-        """Return the `history` section of the health report, if there are histories."""
-        states = {name: history.health() for name, history in self.histories.items()}
-        totals = {name: sum(state[name] for state in states.values()) for name in _HEALTH_TOTALS}
-        return {"history": {**totals, "of": states}} if states else {}
-
-    def health_problems(self) -> dict[str, str]:
-        """Return the names and errors of the failing histories, as one component. An empty text is no problem."""
-        states = {name: history.health() for name, history in self.histories.items()}
-        return {
-            "history": "; ".join(f"{name}: {state['trouble']}" for name, state in states.items() if state["trouble"])
-        }
+    def status(self) -> Status:
+        """Return the counters and the problems of the histories, if there are any."""
+        report = self.totals.report()
+        return Status({"history": report}, {"history": describe_troubles(report)}) if report["of"] else Status()

@@ -74,6 +74,13 @@ CREATE TABLE IF NOT EXISTS edited_points (
     PRIMARY KEY (edit, series, time)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS edited_points_by_point ON edited_points (series, time);
+CREATE TABLE IF NOT EXISTS last_point (
+    id INTEGER PRIMARY KEY,
+    sequence INTEGER,
+    time_ms INTEGER,
+    stamp_us INTEGER,
+    state_stamp_us INTEGER
+);
 COMMIT;
 """  # noqa: S608 - only constants are inserted
 
@@ -99,7 +106,7 @@ def connect_for_writing(path: Path) -> sqlite3.Connection:
     try:
         is_new = connection.execute("SELECT 1 FROM sqlite_master").fetchone() is None
         if not is_new:
-            _check_format(connection, path)
+            check_format(connection, path)
         connection.execute("PRAGMA journal_mode = WAL")
         connection.execute(f"PRAGMA journal_size_limit = {MAX_WAL_BYTES}")
         # The journal may delete a record as soon as a commit covers it.
@@ -135,7 +142,8 @@ def connect_for_reading(path: Path) -> sqlite3.Connection:
     return connection
 
 
-def _check_format(connection: sqlite3.Connection, path: Path) -> None:
+def check_format(connection: sqlite3.Connection, path: Path) -> None:
+    """Raise `StoreError` if a file is not a history, or has a newer format."""
     if connection.execute("PRAGMA application_id").fetchone()[0] != _APPLICATION_ID:
         raise StoreError(f"{path} is not a history; move it away")
     if (version := _read_format(connection)) not in {_CLOSED_FORMAT, _OPEN_FORMAT}:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from pyoxigraph import Triple
 
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Row
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
-from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.dataflow.network import Network
 from triplewire.spu.dataflow.unit import DataflowSpu
 
@@ -59,7 +58,7 @@ class PointTracker:
         returns a change with `needs_reconciliation`.
         """
         try:
-            rows = self._find_changed_rows(delta, dataset)
+            rows = self.find_changed_rows(delta, dataset)
         except Exception as error:  # the update is written, and must not appear to have failed
             self.error = f"the changed rows of an update are unknown: {error}"
             self.failure_count += 1
@@ -69,23 +68,40 @@ class PointTracker:
             return Change(time_ms, missing_period=Period.between_records(time_ms, time_ms), needs_reconciliation=True)
         if rows is None:
             return None
+        change = self.build_change(rows, delta, time_ms)
+        return change if change.points or change.removed_points else None
+
+    def build_change(self, rows: BindingsDelta, delta: QuadDelta, time_ms: int) -> Change:
+        """Convert the rows that a delta has changed."""
         change = Change(time_ms, self.convert_rows(rows.added.elements()), is_append_only=delta.is_append_only)
         # A point outlives its observation. Only an update that removes a value and leaves its time corrects the point.
         if rows.removed and (
             self._definition.time_index is None or all(read_time(quad.object) is None for quad in delta.deleted)
         ):
-            change.removed_points = _sort_by_value([*filter(None, map(self._convert_row, rows.removed.elements()))])
-        return change if change.points or change.removed_points else None
+            change.removed_points = self.convert_removed_rows(rows)
+        return change
 
-    def scan_present_rows(self, store: EmbeddedStore, *, replaces_points: bool) -> PresentRows:
-        """Evaluate the query without any limit, for a reconciliation. Raise `BrokerError` if that fails."""
+    def convert_removed_rows(self, rows: BindingsDelta) -> list[KeyedPoint]:
+        """Return the points that the removed rows had."""
+        return _sort_by_value([*filter(None, map(self._convert_row, rows.removed.elements()))])
+
+    def add_counts(self, other: PointTracker) -> None:
+        """Include the counters of a tracker that has worked for the same history."""
+        self.skipped_row_count += other.skipped_row_count
+        self.failure_count += other.failure_count
+
+    def scan_present_rows(
+        self, scan: Callable[[Callable[[list[Row]], object]], None], *, replaces_points: bool
+    ) -> PresentRows:
+        """Collect the rows that `scan` passes to its argument, for a reconciliation. Raise `BrokerError` on failure."""
         with translate_sqlite_errors(StoreError, "a temporary file"):
             present_rows = PresentRows(self._definition.fingerprint, replaces_points=replaces_points)
-            store.scan_query(self._definition.query, lambda rows: present_rows.add(self.convert_rows(rows)))
+            scan(lambda rows: present_rows.add(self.convert_rows(rows)))
         self.error = ""
         return present_rows
 
-    def _find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
+    def find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
+        """Return the rows that a delta has changed, or None. Raise `BrokerError` at a limit of the dataflow."""
         network = self._network
         try:
             network.begin_write(delta, dataset)

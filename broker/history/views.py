@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import sqlite3
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
 from pyoxigraph import BlankNode, NamedNode, Quad
 
+from triplewire.broker.errors import Overloaded
 from triplewire.broker.model import Bindings, GraphName, QuadDelta, QuadMatcher, Query, Term, VariableValues
 from triplewire.broker.store.embedded import EmbeddedStore
+
+_MAX_LATER_QUADS = 1_000_000
 
 
 class PresentView:
@@ -33,20 +37,52 @@ class PresentView:
     ) -> Bindings:
         """Evaluate an expression for the dataflow.
 
-        `PastView` inherits this method. That is safe because a history's plan has no operators, and so evaluates
+        `PastView` also uses the present store. That is safe because a history's plan has no operators, and so evaluates
         nothing that depends on the dataset.
         """
         return self._store.evaluate_without_time_limit(query, given, as_values)
 
 
+class LaterWrites:
+    """The deltas that the core thread has written since some record, and that a `PastView` has yet to revert."""
+
+    def __init__(self) -> None:
+        self._deltas: deque[QuadDelta] = deque()
+        self._added_quad_count = self._taken_quad_count = 0  # each thread changes only one
+        self._is_closed = False
+
+    def add(self, delta: QuadDelta) -> None:
+        """Append a delta, with the store's lock held. Raise `Overloaded` if too many quads are waiting."""
+        if delta and not self._is_closed:
+            self._deltas.append(delta)
+            self._added_quad_count += len(delta.inserted) + len(delta.deleted)
+            if self._added_quad_count - self._taken_quad_count > _MAX_LATER_QUADS:
+                raise Overloaded("the dataset changes faster than the history catches up")
+
+    def take(self) -> list[QuadDelta]:
+        """Remove and return the deltas so far."""
+        deltas = [self._deltas.popleft() for _ in range(len(self._deltas))]
+        self._taken_quad_count += sum(len(delta.inserted) + len(delta.deleted) for delta in deltas)
+        return deltas
+
+    def close(self) -> None:
+        """Stop collecting."""
+        self._is_closed = True
+        self._deltas.clear()
+
+
 class PastView(PresentView):
     """The store with some deltas applied on top, which leave the store itself unchanged.
+
+    The view is for another thread than the core's. It holds the store's lock only for single lookups, and reverts the
+    `later_writes`, so that those do not show.
 
     The quads of a large load can outgrow the memory, so those that the view hides are in a temporary SQLite database.
     """
 
-    def __init__(self, store: EmbeddedStore) -> None:
+    def __init__(self, store: EmbeddedStore, later_writes: LaterWrites) -> None:
         super().__init__(store)
+        self._later_writes = later_writes
         self._hidden = sqlite3.connect("")  # in one transaction, which is never committed
         self._hidden.execute("CREATE TABLE quads (line TEXT PRIMARY KEY) WITHOUT ROWID")
         self._added: set[Quad] = set()
@@ -64,6 +100,18 @@ class PastView(PresentView):
                 self._added.add(quad)
                 for term in (quad.subject, quad.object):
                     self._added_by_term.setdefault(term, set()).add(quad)
+
+    def revert_later_writes(self) -> None:
+        """Revert the writes so far, which a lookup would also do. The view must show the dataset after some record."""
+        for delta in self._later_writes.take():
+            self.apply(delta.inverse())
+
+    def evaluate(
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
+    ) -> Bindings:
+        """Evaluate an expression, while no reader process can be forked."""
+        with self._store.store_lock:
+            return super().evaluate(query, given, as_values)
 
     def _remove_added(self, quad: Quad) -> None:
         self._added.remove(quad)
@@ -84,16 +132,22 @@ class PastView(PresentView):
         object_: Term | None,
         graph: GraphName | None,
     ) -> Iterator[Quad]:
-        for quad in self._store.match_quads(subject, predicate, object_, graph):
-            if self._hidden.execute("SELECT 1 FROM quads WHERE line = ?", (str(quad),)).fetchone() is None:
-                yield quad
+        with self._store.store_lock:
+            stored_quads = list(self._store.match_quads(subject, predicate, object_, graph))
+            later_deltas = self._later_writes.take()
+        for delta in later_deltas:
+            self.apply(delta.inverse())
+        # A list, because the caller's next lookup may revert further writes.
+        sql = "SELECT 1 FROM quads WHERE line = ?"
+        quads = [quad for quad in stored_quads if self._hidden.execute(sql, (str(quad),)).fetchone() is None]
         known_term = object_ if subject is None else subject
         candidates: Iterable[Quad] = self._added if known_term is None else self._added_by_term.get(known_term, ())
         pattern = (subject, predicate, object_, graph)
         for quad in candidates:
             terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
             if all(wanted is None or wanted == term for wanted, term in zip(pattern, terms, strict=True)):
-                yield quad
+                quads.append(quad)
+        return iter(quads)
 
     def close(self) -> None:
         """Delete the temporary database."""

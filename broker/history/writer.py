@@ -8,14 +8,15 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
-from itertools import chain
+from itertools import takewhile
+from typing import NamedTuple, cast
 
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import Overloaded, StoreError, UpdateOutcomeUnknown
 from triplewire.broker.runtime.backoff import Backoff
 
-from .change import Change
-from .definition import HistoryDefinition
+from .backlog import Backlog
+from .change import BATCH_BYTES, Change, estimate_bytes
 from .editing import UNDO_MS
 from .edits import Edit, EditOutcome
 from .file import HistoryFile
@@ -23,8 +24,6 @@ from .points import MIN_TIME_US, Position
 
 log = logging.getLogger("triplewire.broker.history")
 
-_BYTES_PER_POINT = 300  # in the queue, besides its texts
-BATCH_BYTES = 2 * 1024 * 1024
 MAX_QUEUE_BYTES = 32 * 1024 * 1024
 _COMMIT_INTERVAL_S = 1.0
 _SAVE_INTERVAL_S = 5.0  # how long new points may be only in memory and in the journal
@@ -40,14 +39,9 @@ _DELETIONS_PER_MAX_AGE = 100
 _MIN_DELETION_INTERVAL_US, _MAX_DELETION_INTERVAL_US = 10**6, 3600 * 10**6
 
 
-def estimate_bytes(change: Change) -> int:
-    """Estimate the memory that a change takes."""
-    size = _BYTES_PER_POINT + (0 if change.edit is None else len(change.edit.arguments))
-    if change.present_rows is not None:
-        size += BATCH_BYTES  # the cache of its database
-    for key, _, value in chain(change.points, change.removed_points):
-        size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
-    return size
+class _QueuedBacklog(NamedTuple):
+    backlog: Backlog
+    earlier_position: Position  # the last record before it in the queue
 
 
 class HistoryWriter:
@@ -55,19 +49,22 @@ class HistoryWriter:
 
     Attributes:
         position: The last record whose change has been added.
+        max_age_us: The age after which points are deleted, or None to keep all.
         deleted_point_count: The points that were deleted for their age.
         failure_count: The transactions that have failed.
     """
 
-    def __init__(self, definition: HistoryDefinition, file: HistoryFile, clock: DeletionClock) -> None:
+    def __init__(self, name: str, file: HistoryFile, clock: DeletionClock) -> None:
         assert file.position is not None, "the file has caught up"
         self.position = file.position
         self.deleted_point_count = self.failure_count = 0
-        self._definition = definition
+        self.max_age_us: int | None = None
+        self._name = name
         self._file = file
         self._clock = clock
         self._condition = threading.Condition()
-        self._changes: list[Change] = []  # including those that are being committed
+        self._changes: list[Change | _QueuedBacklog] = []  # including those that are being committed
+        self._started_backlog: Backlog | None = None
         self._queued_bytes = 0
         self._committed_change_count = 0
         self._is_commit_requested = self._is_closing = False
@@ -78,7 +75,7 @@ class HistoryWriter:
         self._next_save_at = self._next_log_check_at = self._next_edit_expiry_at = 0.0
         self._awaited_edits: dict[tuple[str, int], Future[EditOutcome]] = {}
         self._log_backoff = Backoff(_MIN_LOG_RETRY_DELAY_S, _MAX_LOG_RETRY_DELAY_S, jitter=False)
-        self._thread = threading.Thread(target=self._run, name=f"history-{definition.name}", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=f"history-{name}", daemon=True)
         self._thread.start()
 
     def add(self, change: Change | None, position: Position) -> None:
@@ -87,10 +84,22 @@ class HistoryWriter:
         with self._condition:
             self.position = position
             if change is not None:
+                change.position = position
                 self._changes.append(change)
                 self._queued_bytes += size
                 if self._queued_bytes >= BATCH_BYTES or change.edit is not None:
                     self._request_commit()
+
+    def add_backlog(self, backlog: Backlog) -> None:
+        """Queue the switch to a new definition. The thread waits at the backlog until that is decided."""
+        with self._condition:
+            self._changes.append(_QueuedBacklog(backlog, self.position))
+            self._request_commit()
+
+    def set_max_age(self, max_age_us: int | None) -> None:
+        """Change `max_age_us`, and start a deletion soon."""
+        self.max_age_us = max_age_us
+        self._last_deletion_at_us = 0
 
     def add_dry_run(self, edit: Edit) -> None:
         """Queue an edit that only counts the points which it would change."""
@@ -178,7 +187,7 @@ class HistoryWriter:
                     self._condition.wait_for(lambda: self._is_commit_requested, _COMMIT_INTERVAL_S)
                 is_last_round = self._is_closing
             try:
-                point_count = self._commit_changes()
+                point_count = self._commit_queue()
                 if not is_last_round:
                     self._delete_old_points(_POINTS_PER_DELETION + point_count)
                     self._forget_old_edits()
@@ -191,14 +200,37 @@ class HistoryWriter:
             if is_last_round:
                 return
 
-    def _commit_changes(self) -> int:
-        """Commit the queue, and return the number of its points."""
-        with self._condition:
-            changes, position, size = self._changes.copy(), self.position, self._queued_bytes
-            self._is_commit_requested = self._is_closing
+    def _commit_queue(self) -> int:
+        """Commit the queue, and return the number of the points after its last backlog."""
+        while True:
+            with self._condition:
+                items, position = self._changes.copy(), self.position
+                self._is_commit_requested = self._is_closing
+            changes = cast("list[Change]", list(takewhile(lambda item: isinstance(item, Change), items)))
+            if len(changes) == len(items):
+                break
+            self._commit_backlog(changes, cast("_QueuedBacklog", items[len(changes)]))
+        self._commit_changes(
+            changes, position, may_defer=time.monotonic() < self._next_save_at and not self._is_closing
+        )
+        return sum(len(change.points) for change in changes)
+
+    def _commit_backlog(self, earlier_changes: list[Change], item: _QueuedBacklog) -> None:
+        if self._started_backlog is not item.backlog:  # a second attempt must not set the position back
+            self._commit_changes(earlier_changes, item.earlier_position, may_defer=False)
+            self._started_backlog = item.backlog
+        item.backlog.is_decided.wait()
+        if not item.backlog.is_refused:
+            item.backlog.write_to(self._file)
+            with self._condition:
+                if self.position is item.earlier_position:  # no record has followed
+                    self.position = item.backlog.end
+        self._started_backlog = None
+        self._remove_from_queue(1, 0)
+
+    def _commit_changes(self, changes: list[Change], position: Position, *, may_defer: bool) -> None:
         outcomes = []
         if changes or position != self._file.position:
-            may_defer = time.monotonic() < self._next_save_at and not self._is_closing
             outcomes = self._file.append(changes, position, may_defer=may_defer)
             if self._file.position == position:
                 self._next_save_at = time.monotonic() + _SAVE_INTERVAL_S
@@ -206,16 +238,20 @@ class HistoryWriter:
             for edit, outcome in outcomes:
                 if (future := self._awaited_edits.pop((edit.id, edit.part), None)) is not None:
                     future.set_result(outcome)
-            del self._changes[: len(changes)]
+        self._remove_from_queue(len(changes), sum(map(estimate_bytes, changes)))
+
+    def _remove_from_queue(self, count: int, size: int) -> None:
+        with self._condition:
+            del self._changes[:count]
             self._queued_bytes -= size
-            self._committed_change_count += len(changes)
+            self._committed_change_count += count
             self._condition.notify_all()
-        return sum(len(change.points) for change in changes)
 
     def _delete_old_points(self, max_count: int) -> None:
         """Take one step of a deletion, if one is in progress or due."""
-        max_age_us = self._definition.max_age_us
+        max_age_us = self.max_age_us
         if max_age_us is None:
+            self._series_to_clean = None
             return
         now_us = self._clock.read_ns() // 1000
         if self._series_to_clean is None:
@@ -244,7 +280,7 @@ class HistoryWriter:
 
     def _report_failure(self, error: Exception) -> None:
         if str(error) != self._error:
-            log.error("history %s: %s", self._definition.name, error, exc_info=not isinstance(error, StoreError))
+            log.error("history %s: %s", self._name, error, exc_info=not isinstance(error, StoreError))
         with self._condition:
             self._error = str(error) or repr(error)
             self.failure_count += 1

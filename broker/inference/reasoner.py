@@ -86,19 +86,13 @@ class RuleReasoner:
         self._stamp = InferenceStamp(storage, rules, config.inference.graphs) if storage is not None and rules else None
         dataset.add_change_listener(self._record_write)
 
-    def start(self, recompute_and_write: Callable[[], None]) -> None:
-        """Make the inferred triples of a newly opened dataset agree with the rules, unless they are known to.
-
-        Raises:
-            BrokerError: As `recompute_and_write` does.
-        """
+    def resume_from_stamp(self) -> bool:
+        """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
         stamp = None if self._stamp is None else self._stamp.read()
-        if stamp is None:
-            recompute_and_write()
-        else:
+        if stamp is not None:
             self._list_named_graphs()
             self._triple_count = self._count_inferred_triples() if stamp.triple_count is None else stamp.triple_count
-        self.write_stamp()
+        return stamp is not None
 
     def write_stamp(self) -> None:
         """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""

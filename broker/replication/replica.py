@@ -419,7 +419,7 @@ class KafkaReplica:
         """Return a description of each current problem, by its name in the health report."""
         topics = self._survey.journal_topic, self._survey.snapshot_topic
         problems = {
-            "updates": self.damage or self._transition_error or self.election.last_error or self.writer_role.last_error,
+            "updates": self.damage or self._transition_error or self.election.last_error,
             "syncing": "; ".join(filter(None, (topic.describe_retention_problem() for topic in topics))),
             "snapshots": "" if self.writer is None else self.writer.snapshot_error,
         }

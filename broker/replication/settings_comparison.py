@@ -8,13 +8,13 @@ current writer's.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 
 from triplewire.broker.errors import BrokerError
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.shared_state import SharedState, StateChanges
 
 from .replica import KafkaReplica
@@ -38,15 +38,11 @@ class SettingsComparison:
         self._published_digests: Mapping[str, str] = {}
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def running(self, supervisor: Supervisor) -> AsyncIterator[None]:
         """Follow the writer's digests while the block runs, and publish this broker's whenever it is the writer."""
         self._state.watch(_NAMESPACE, self._receive_changes)
-        task = asyncio.create_task(self._publish_while_writer())
-        try:
+        async with supervisor.repeating("publishing the settings", _PUBLISH_INTERVAL_S, self._publish_if_writer):
             yield
-        finally:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
 
     def describe_problem(self) -> str:
         """Name the sections in which this broker differs from the writer, or return an empty string."""
@@ -78,12 +74,10 @@ class SettingsComparison:
             self._publisher_url = entry.get("writer", "")
             self._published_digests = entry.get("sections", {})
 
-    async def _publish_while_writer(self) -> None:
-        while True:
-            if self._replica.writer_role.is_writer:
-                with contextlib.suppress(BrokerError):  # the term has ended
-                    await self._publish_if_changed()
-            await asyncio.sleep(_PUBLISH_INTERVAL_S)
+    async def _publish_if_writer(self) -> None:
+        if self._replica.writer_role.is_writer:
+            with contextlib.suppress(BrokerError):  # the term has ended
+                await self._publish_if_changed()
 
     async def _publish_if_changed(self) -> None:
         own_url, digests = self._replica.election.own_url, self._get_digests()

@@ -9,18 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import TypeAlias
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.runtime.backoff import Backoff
-
-log = logging.getLogger("triplewire.broker.replication")
+from triplewire.broker.runtime.supervisor import Supervisor
 
 Service: TypeAlias = Callable[[], contextlib.AbstractAsyncContextManager[object]]
-
-_MAX_RESTART_DELAY_S = 5.0
 
 
 class WriterRole:
@@ -30,7 +26,7 @@ class WriterRole:
         self.is_writer = is_writer
 
     @contextlib.asynccontextmanager
-    async def run_while_writer(self, service: Service) -> AsyncIterator[None]:
+    async def run_while_writer(self, supervisor: Supervisor, name: str, service: Service) -> AsyncIterator[None]:
         """Within the block, enter `service()` when this broker becomes the writer, and exit it afterwards."""
         async with service() if self.is_writer else contextlib.nullcontext():
             yield
@@ -43,12 +39,6 @@ class ElectedWriterRole(WriterRole):
         super().__init__(is_writer=False)
         self._term_started = asyncio.Event()
         self._term_ended = asyncio.Event()
-        self._errors: dict[Service, str] = {}
-
-    @property
-    def last_error(self) -> str:
-        """The reason why a service is not running although this broker is the writer, or an empty string."""
-        return next(iter(self._errors.values()), "") if self.is_writer else ""
 
     def start_term(self) -> None:
         """Start the services. The local dataset must have all records of earlier writers."""
@@ -63,27 +53,18 @@ class ElectedWriterRole(WriterRole):
         self._term_ended.set()
 
     @contextlib.asynccontextmanager
-    async def run_while_writer(self, service: Service) -> AsyncIterator[None]:
+    async def run_while_writer(self, supervisor: Supervisor, name: str, service: Service) -> AsyncIterator[None]:
         """For the duration of the block, run a new `service()` in each term. Restart a service that fails."""
-        task = asyncio.create_task(self._run_in_each_term(service))
-        try:
+        async with supervisor.running(name, partial(self._run_in_each_term, service)):
             yield
-        finally:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
 
     async def _run_in_each_term(self, service: Service) -> None:
-        backoff = Backoff(max_s=_MAX_RESTART_DELAY_S)
         while True:
             await self._term_started.wait()
             term_ended = self._term_ended
             try:
                 async with service():
-                    self._errors.pop(service, None)
                     await term_ended.wait()
-                backoff.reset()
-            except Exception as error:
-                if not isinstance(error, Overloaded):  # as when the term ends during the start
-                    log.exception("a service of the writer failed")
-                self._errors[service] = f"a service of the writer failed: {error}"
-                await asyncio.sleep(backoff.next_delay_s())
+            except Overloaded:
+                if not term_ended.is_set():  # otherwise the term has only ended during the start
+                    raise

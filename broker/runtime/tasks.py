@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import traceback
 from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
 from typing import TypeVar
+
+from .threads import WorkerThreads
 
 T = TypeVar("T")
 
@@ -20,6 +24,27 @@ async def finish_before_cancel(work: Awaitable[T], within_s: float | None = None
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         raise
+
+
+async def run_with_deep_stack(work: Callable[[], T]) -> T:
+    """Run blocking work that calls Oxigraph in a thread of its own. A cancellation does not stop the thread."""
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except BaseException as error:  # noqa: BLE001 - a panic in Oxigraph is a BaseException
+            cause: BaseException | None = error
+            while cause is not None:  # this thread must free the iterators in the frames
+                traceback.clear_frames(cause.__traceback__)
+                cause = cause.__context__
+            future.set_exception(error if isinstance(error, Exception) else RuntimeError(repr(error)))
+
+    thread = WorkerThreads(1, "work")
+    thread.submit(run)
+    thread.stop()
+    return await asyncio.wrap_future(future)
 
 
 def call_on_stop_signal(callback: Callable[[], object]) -> None:

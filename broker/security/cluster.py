@@ -23,6 +23,7 @@ from typing import Any
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import BrokerError, ConfigError, Unauthorized
 from triplewire.broker.rights import Access
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.shared_state import SharedState
 
 from .authority import PEER_ACCESS, Authority
@@ -57,19 +58,17 @@ class ClusterSecurity:
         self._state: SharedState
 
     @contextlib.asynccontextmanager
-    async def running(self, state: SharedState, is_writer: Callable[[], bool]) -> AsyncIterator[None]:
+    async def running(
+        self, supervisor: Supervisor, state: SharedState, is_writer: Callable[[], bool]
+    ) -> AsyncIterator[None]:
         """Follow and maintain the shared entries while the block runs. Raise `ConfigError` if the key does not fit."""
         self._state = state
         self.entries.attach(state)
         if problem := self.describe_problem():
             raise ConfigError(problem)
-        task = asyncio.create_task(self._maintain_periodically(is_writer))
-        try:
-            yield
-        finally:
-            self.entries.close()
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
+        async with supervisor.running("sharing the clients and keys", partial(self._maintain_periodically, is_writer)):
+            with contextlib.closing(self.entries):
+                yield
 
     def describe_problem(self) -> str:
         """Return why this broker cannot read all shared entries, or an empty string."""

@@ -9,42 +9,37 @@ import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
-from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.opening import describe_missing_journal, open_dataset
-from triplewire.broker.deletion_clock import DeletionClock
+from triplewire.broker.config import Config
+from triplewire.broker.dataset.opening import describe_missing_journal
+from triplewire.broker.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
-from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.lifecycle import Reason, Status
 from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
-from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.protocol import Store
+from triplewire.gates.origins import describe_exposure_to_web_pages
 from triplewire.gates.tls import ServerCertificate
 
-from . import programs
-from .access.credentials import ReloadableCredentials
-from .clock_keeping import run_dataset_with_clock
-from .parts.derivers import start_derivers
+from . import programs, routes
+from .banner import format_startup_banner
+from .clock_keeping import resume_clock
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .settings.checking import CheckedSettings, check_settings
-from .settings.reloading import SettingsReloader
 from .settings.source import SettingsSource
-from .status import format_startup_banner
+from .stores import open_store_without_derivers
 from .wiring import Broker, open_access_control
 
 if TYPE_CHECKING:
-    from triplewire.broker.remote_store.store import EndpointStore
+    pass
 
 
 log = logging.getLogger("triplewire.broker.app")
-
-_MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
 _STORE_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
 _HEALTH_CHECK_INTERVAL_S = 1.0
@@ -53,71 +48,6 @@ _FILE_CHECK_INTERVAL_S = 1.0
 GateOpener: TypeAlias = Callable[
     [Broker, ServerCertificate | None], contextlib.AbstractAsyncContextManager[ListeningAddresses]
 ]
-
-
-def open_store(
-    config: Config, deletion_clock: DeletionClock | None = None, settings: CheckedSettings | None = None
-) -> EmbeddedStore | EndpointStore:
-    """Open the embedded or remote store that `config` specifies. Without `settings`, check `config` first.
-
-    Raises:
-        ConfigError: A setting is invalid, or the results of the rules or shapes exceed a limit.
-        StoreError: The store cannot be opened.
-    """
-    settings = settings or check_settings(config)
-    if config.store.query_endpoint:
-        from triplewire.broker.remote_store.store import EndpointStore
-
-        return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
-    dataset = open_dataset(config.store, config.journal, deletion_clock)
-    dataset.warn_of_long_pause()
-    scheduler, limits = config.scheduler, config.limits
-    readers = open_query_process_pool(dataset, scheduler, limits)
-    evaluators = None
-    if readers is not None:
-        # One process is for the core. Background evaluations reserve their own.
-        pool = _create_query_process_pool(dataset, 1, scheduler, limits, has_low_priority=False)
-        evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
-    store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
-    try:
-        start_derivers(store, settings)
-    except BaseException:
-        store.close()
-        raise
-    return store
-
-
-def open_query_process_pool(
-    dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig
-) -> ReaderProcessPool | None:
-    """Create the pool of processes that run queries on `dataset`, or return None if queries run in threads."""
-    if config.reader_isolation != "process":
-        return None
-    dataset.has_forked_reader_processes = not dataset.is_on_disk
-    return _create_query_process_pool(dataset, config.readers, config, limits, has_low_priority=True)
-
-
-def _create_query_process_pool(
-    dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig, *, has_low_priority: bool
-) -> ReaderProcessPool:
-    source: ForkedReaderProcessLauncher | DiskStoreReaderProcessLauncher = ForkedReaderProcessLauncher(
-        dataset.store_lock, lambda: dataset.store
-    )
-    if dataset.is_on_disk:
-        assert dataset.persistent_storage is not None
-        source = DiskStoreReaderProcessLauncher(
-            dataset.persistent_storage.directory / "store", dataset.store_lock, lambda: dataset.store
-        )
-    processes = ReaderProcessPool(
-        source,
-        count,
-        limits.query_bytes,
-        config.reader_idle_s,
-        config.reader_pending_quads,
-        has_low_priority=has_low_priority,
-    )
-    dataset.add_change_listener(processes.add_delta_to_backlogs, processes.retire_all_processes)
-    return processes
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,11 +66,11 @@ async def _open_ports(broker: Broker, tls: ServerCertificate | None) -> AsyncIte
         if policy is not None:  # before the stream port's workers get their copies of the policy
             policy.web_interface_ports.update(listener.getsockname()[1] for listener in sockets)
         async with (
-            open_websocket_ports(config, broker.create_websocket_gate(), tls, policy) as websockets,
+            open_websocket_ports(config, routes.create_websocket_gate(broker), tls, policy) as websockets,
             broker.streams.serve(tls) as stream_addresses,
             open_http_ports(
                 config,
-                broker.create_router(),
+                routes.create_router(broker, describe_exposure_to_web_pages(config)),
                 websockets,
                 tls,
                 broker.quotas,
@@ -179,45 +109,55 @@ async def serve_broker(
     with file_guard.collecting(), contextlib.ExitStack() as stack:
         access_control = stack.enter_context(open_access_control(config))
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
-        store = open_store(config, deletion_clock, settings)
+        store = open_store_without_derivers(config, deletion_clock)
         stack.callback(store.close)
-        broker = Broker(config, store, access_control, clock, settings)
-        if broker.cluster is not None:
-            broker.cluster.replica.skips_damage = repair
-        credentials = ReloadableCredentials(tls, access_control.reload_permissions)
-        broker.status_reporter.credentials = credentials
-        broker.status_reporter.file_guard = file_guard
-        reloader = None if source is None else SettingsReloader(broker, source, credentials)
-        broker.reload_settings = None if reloader is None else reloader.reload
+        broker = Broker(config, store, access_control, clock=clock, tls=tls, source=source)
+        broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
+        supervisor, reloader = broker.supervisor, broker.reloader
         async with (
-            run_dataset_with_clock(broker, deletion_clock),  # first, so that no port opens before the dataset is loaded
-            broker.run_automation(),
+            _run_dataset(broker, settings, deletion_clock, repair=repair),  # first, so that no port opens too early
             open_gates(broker, tls) as addresses,
         ):
             if access_control.authorization_server is not None:
                 from .access.sharing import enable_sharing
 
                 stack.enter_context(enable_sharing(config, access_control.authorization_server, addresses))
-            if broker.cluster is not None:
+            if broker.replication.cluster is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
-                broker.cluster.replica.election.join(config.journal.url or own_url)
+                broker.replication.cluster.replica.election.join(config.journal.url or own_url)
             async with (
-                broker.operations_monitor.running(),
+                broker.operations_monitor.running(supervisor),
                 run_periodic_tasks(
-                    store,
-                    config.journal.fsync_s,
-                    broker.status_reporter.health_monitor.poll_component_failures,
+                    supervisor, store, config.journal.fsync_s, broker.status.health_monitor.poll_component_failures
                 ),
-                broker.run_connectors(),
-                _check_files_periodically(file_guard),  # late, so that its final check finds all files still open
+                broker.applier.running(),
+                _check_files_periodically(supervisor, file_guard),  # late, so that its last check finds all files open
                 contextlib.nullcontext() if reloader is None else reloader.running(),
             ):
-                yield RunningServer(addresses, credentials.reload if reloader is None else reloader.reload_soon)
+                yield RunningServer(addresses, broker.credentials.reload if reloader is None else reloader.reload_soon)
             await broker.close()
 
 
 @contextlib.asynccontextmanager
-async def run_periodic_tasks(store: Store, fsync_s: float, check_health: Callable[[], object]) -> AsyncIterator[None]:
+async def _run_dataset(
+    broker: Broker, settings: CheckedSettings, clock: DeletionClock, *, repair: bool
+) -> AsyncIterator[None]:
+    """Load the dataset of the broker that this one replicates, apply the settings, and replicate during the block."""
+    replication = broker.replication
+    if replication.cluster is not None:
+        clock.resume(ClockState(0))  # nothing is old until the topic has been read
+    async with replication.connected(repair=repair):
+        saving_clock = resume_clock(clock, settings.config, replication.cluster, broker.supervisor)
+        with contextlib.closing(broker.applier):
+            await broker.applier.apply(Reason.START, settings)
+            async with replication.running(broker.supervisor), saving_clock:
+                yield
+
+
+@contextlib.asynccontextmanager
+async def run_periodic_tasks(
+    supervisor: Supervisor, store: Store, fsync_s: float, check_health: Callable[[], object]
+) -> AsyncIterator[None]:
     """Periodically flush `store` to disk, run its maintenance and call `check_health`, while the block runs.
 
     `check_health` is called on the event loop.
@@ -226,58 +166,40 @@ async def run_periodic_tasks(store: Store, fsync_s: float, check_health: Callabl
     """
     # A separate pool, so that a sync never waits for other work in the default executor.
     pool = ThreadPoolExecutor(2, "background")
-    tasks = [
-        # Half the interval, because a write that arrives as one sync starts must wait for the next.
-        asyncio.create_task(_repeat_periodically(fsync_s / 2, store.sync, store.is_sync_due, pool)),
-        asyncio.create_task(
-            _repeat_periodically(_STORE_MAINTENANCE_INTERVAL_S, store.run_maintenance, store.is_maintenance_due, pool)
-        ),
-        asyncio.create_task(_repeat_periodically(_HEALTH_CHECK_INTERVAL_S, check_health)),
-    ]
+    sync = partial(_run_if_due, store.is_sync_due, store.sync, pool)
+    maintain = partial(_run_if_due, store.is_maintenance_due, store.run_maintenance, pool)
+
+    async def poll_health() -> None:
+        check_health()
+
     try:
-        yield
+        async with (
+            # Half the interval, because a write that arrives as one sync starts must wait for the next.
+            supervisor.repeating("syncing the store", fsync_s / 2, sync),
+            supervisor.repeating("maintaining the store", _STORE_MAINTENANCE_INTERVAL_S, maintain),
+            supervisor.repeating("checking the health", _HEALTH_CHECK_INTERVAL_S, poll_health),
+        ):
+            yield
     finally:
-        for task in tasks:
-            task.cancel()
         pool.shutdown(wait=False)
 
 
 @contextlib.asynccontextmanager
-async def _check_files_periodically(guard: FileGuard) -> AsyncIterator[None]:
+async def _check_files_periodically(supervisor: Supervisor, guard: FileGuard) -> AsyncIterator[None]:
     """Have deleted or replaced files restored while the block runs, and once more at its end."""
     pool = ThreadPoolExecutor(1, "files")
-    task = asyncio.create_task(_repeat_periodically(_FILE_CHECK_INTERVAL_S, guard.check, guard.has_files, pool))
+    check = partial(_run_if_due, guard.has_files, guard.check, pool)
     try:
-        yield
+        async with supervisor.repeating("checking the files", _FILE_CHECK_INTERVAL_S, check):
+            yield
     finally:
-        task.cancel()
-        if guard.has_files():
-            await asyncio.get_running_loop().run_in_executor(pool, guard.check)
+        await check()
         pool.shutdown(wait=False)
 
 
-async def _repeat_periodically(
-    interval_s: float,
-    work: Callable[[], object],
-    is_due: Callable[[], bool] = lambda: True,
-    pool: ThreadPoolExecutor | None = None,
-) -> None:
-    """Call `work` every `interval_s` if it is due, in `pool` if one is given. Log failures and keep going."""
-    last_error = ""
-    while True:
-        await asyncio.sleep(interval_s)
-        try:
-            if not is_due():
-                continue
-            if pool is None:
-                work()
-            else:
-                await asyncio.get_running_loop().run_in_executor(pool, work)
-            last_error = ""
-        except Exception as error:  # the next iteration retries
-            if last_error != (last_error := repr(error)):  # log a repeated error only once
-                is_expected = isinstance(error, StoreError | OSError)
-                log.error("a background task failed: %s", error, exc_info=not is_expected)  # noqa: TRY400 - a traceback only for unexpected errors
+async def _run_if_due(is_due: Callable[[], bool], work: Callable[[], object], pool: ThreadPoolExecutor) -> None:
+    if is_due():
+        await asyncio.get_running_loop().run_in_executor(pool, work)
 
 
 def run(config: Config, source: SettingsSource | None = None, *, repair: bool = False) -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import (
@@ -18,55 +18,39 @@ from triplewire.broker.deletion_clock import (
     load_clock_state,
     save_clock_state,
 )
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.shared_state import SharedState, StateChanges
 
 if TYPE_CHECKING:
-    from triplewire.broker.replication.writer_role import WriterRole
-
     from .cluster import KafkaCluster
-    from .parts.histories import BrokerHistories
 
 log = logging.getLogger("triplewire.broker.clock")
 
 _NAMESPACE, _KEY = "clock", "state"
 
 
-class BrokerWithDataset(Protocol):
-    """The parts of a broker that decide where the clock's state is kept."""
-
-    config: Config
-    cluster: KafkaCluster | None
-    histories: BrokerHistories | None
-    writer_role: WriterRole
-
-    def run_dataset(self) -> contextlib.AbstractAsyncContextManager[None]:
-        """Load the dataset, and keep it current while the block runs."""
-
-
-@contextlib.asynccontextmanager
-async def run_dataset_with_clock(broker: BrokerWithDataset, clock: DeletionClock) -> AsyncIterator[None]:
-    """Enter `broker.run_dataset`, resume the clock from its saved state, and save that state while the block runs.
+def resume_clock(
+    clock: DeletionClock, config: Config, cluster: KafkaCluster | None, supervisor: Supervisor
+) -> contextlib.AbstractAsyncContextManager[None]:
+    """Resume a broker's clock once the dataset is loaded, and return the context in which its state is saved.
 
     On Kafka, the state is in the shared state, and only the writer saves it. Otherwise it is in the data directory, or
     else in the directory of the histories. A broker that has none of these saves nothing.
     """
-    store, cluster = broker.config.store, broker.cluster
-    directory = store.data or (store.history_directory if broker.histories is not None else "")
+    store = config.store
+    has_histories = any(history.is_enabled for history in config.history.values())
     if cluster is not None:
-        clock.resume(ClockState(0))  # nothing is old until the topic has been read
-    elif directory and not store.data:  # opening a data directory has resumed the clock
+        _resume_from_cluster(clock, cluster.shared_state, cluster.replica.replication_state.last_applied_record_time_ms)
+        share = partial(_save_in_cluster, clock, cluster.shared_state, supervisor)
+        return cluster.replica.writer_role.run_while_writer(supervisor, "sharing the clock", share)
+    if store.data:  # opening a data directory has resumed the clock
+        return save_in_directory(clock, Path(store.data), supervisor)
+    if has_histories:
         from triplewire.broker.history.schema import FILE_SUFFIX
 
-        resume_from_directory(clock, Path(directory), f"*{FILE_SUFFIX}")
-    async with broker.run_dataset(), contextlib.AsyncExitStack() as stack:
-        if cluster is not None:
-            record_time_ms = cluster.replica.replication_state.last_applied_record_time_ms
-            _resume_from_cluster(clock, cluster.shared_state, record_time_ms)
-            share = partial(_save_in_cluster, clock, cluster.shared_state)
-            await stack.enter_async_context(broker.writer_role.run_while_writer(share))
-        elif directory:
-            await stack.enter_async_context(save_in_directory(clock, Path(directory)))
-        yield
+        resume_from_directory(clock, Path(store.history_directory), f"*{FILE_SUFFIX}")
+        return save_in_directory(clock, Path(store.history_directory), supervisor)
+    return contextlib.nullcontext()
 
 
 def describe_held_deletions(clock: DeletionClock, config: Config) -> str:
@@ -88,11 +72,13 @@ def resume_from_directory(clock: DeletionClock, directory: Path, data_pattern: s
 
 
 @contextlib.asynccontextmanager
-async def save_in_directory(clock: DeletionClock, directory: Path) -> AsyncIterator[None]:
+async def save_in_directory(clock: DeletionClock, directory: Path, supervisor: Supervisor) -> AsyncIterator[None]:
     """Save the clock's state at the start of the block, periodically, and at its end."""
     save_clock_state(directory, clock)
     try:
-        async with _repeat(lambda: asyncio.to_thread(save_clock_state, directory, clock)):
+        async with supervisor.repeating(
+            "saving the clock", SAVE_INTERVAL_S, lambda: asyncio.to_thread(save_clock_state, directory, clock)
+        ):
             yield
     finally:
         save_clock_state(directory, clock)
@@ -112,7 +98,9 @@ def _resume_from_cluster(clock: DeletionClock, shared_state: SharedState, last_r
 
 
 @contextlib.asynccontextmanager
-async def _save_in_cluster(clock: DeletionClock, shared_state: SharedState) -> AsyncIterator[None]:
+async def _save_in_cluster(
+    clock: DeletionClock, shared_state: SharedState, supervisor: Supervisor
+) -> AsyncIterator[None]:
     """Share the clock's state at the start of the writer's term, and then periodically."""
     session = shared_state.open_session(_NAMESPACE)
 
@@ -121,20 +109,5 @@ async def _save_in_cluster(clock: DeletionClock, shared_state: SharedState) -> A
         await session.flush()
 
     await save()
-    async with _repeat(save):
+    async with supervisor.repeating("saving the clock", SAVE_INTERVAL_S, save):
         yield
-
-
-@contextlib.asynccontextmanager
-async def _repeat(save: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-    async def run() -> None:
-        while True:
-            await asyncio.sleep(SAVE_INTERVAL_S)
-            await save()
-
-    task = asyncio.create_task(run())
-    try:
-        yield
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)

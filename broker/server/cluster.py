@@ -1,4 +1,4 @@
-"""Assembly of the parts that only a broker on Kafka has."""
+"""Assembly of the components that only a broker on Kafka has."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from triplewire.broker.replication.replica import KafkaReplica
 from triplewire.broker.replication.replicated_state import ReplicatedState
 from triplewire.broker.replication.settings_comparison import SettingsComparison
 from triplewire.broker.rights import Scope
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import Router
 from triplewire.gates.sparql import graph_store, query, update
@@ -70,11 +71,11 @@ class KafkaCluster:
             )
         return ChangingLeaderAuth(config.follow, config.paths) if config.follow.identity else None
 
-    def share_security(self) -> contextlib.AbstractAsyncContextManager[None]:
+    def share_security(self, supervisor: Supervisor) -> contextlib.AbstractAsyncContextManager[None]:
         """Share clients, signing keys and revocations while the block runs. The replica must be loaded."""
         if self._security is None:
             return contextlib.nullcontext()
-        return self._security.running(self.shared_state, lambda: self.replica.writer_role.is_writer)
+        return self._security.running(supervisor, self.shared_state, lambda: self.replica.writer_role.is_writer)
 
     def add_routes(self, router: Router, query_gate: query.QueryGate) -> None:
         """Add the route for republishing, and those for forwarded requests, which must not be forwarded again."""

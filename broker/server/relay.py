@@ -16,6 +16,7 @@ from typing import Any
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.health import HealthMonitor
 from triplewire.gates.quotas import Quotas
@@ -55,6 +56,7 @@ class RelayServer:
         self._tls = tls
         self._credentials = credentials
         self._deletion_clock = DeletionClock(config.store.confirmed_date)
+        self._supervisor = Supervisor()
         self._health_monitor = HealthMonitor(self._find_problems)
         self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
@@ -112,7 +114,7 @@ class RelayServer:
         }
         return {
             **self._health_monitor.report(),
-            **self._credentials.health(),
+            **self._credentials.status().report,
             "deletions": self._deletion_clock.health(),
             "uptime_s": round(time.time() - self._started_at, 1),
             "streams": streams | self._stream_port_server.health(),
@@ -121,9 +123,10 @@ class RelayServer:
 
     def _find_problems(self) -> dict[str, str]:
         errors = ((name, stream.history.last_persistence_error) for name, stream in self._streams.items())
-        problems = self._credentials.health_problems() | {
+        problems = self._credentials.status().problems | {
             "deletions": describe_held_deletions(self._deletion_clock, self._config),
             "streams": next((f"{name}: {error}" for name, error in errors if error), ""),
+            "tasks": self._supervisor.describe_problem(),
             "trackers": self._overlay_node.relay_node.health()["tracker_trouble"],
         }
         return {part: reason for part, reason in problems.items() if reason}
@@ -131,7 +134,7 @@ class RelayServer:
     def _keep_clock(self) -> contextlib.AbstractAsyncContextManager[None]:
         config = self._config
         if config.store.data and any(config.streams[name].keep for name in self.stream_names):
-            return save_in_directory(self._deletion_clock, Path(config.store.data))
+            return save_in_directory(self._deletion_clock, Path(config.store.data), self._supervisor)
         return contextlib.nullcontext()
 
     def _open_streams(self) -> None:

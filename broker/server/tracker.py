@@ -50,7 +50,7 @@ async def serve_tracker(
     key = TrackerSigningKey.load_or_create(Path(settings.data) if settings.data else None)
     quotas = Quotas(config.limits, clock)
     credentials = ReloadableCredentials(tls, access_control.reload_permissions)
-    monitor = HealthMonitor(lambda: {part: text for part, text in credentials.health_problems().items() if text})
+    monitor = HealthMonitor(lambda: {part: text for part, text in credentials.status().problems.items() if text})
     async with registry.keep_subscribed():
         # The initial period, in which nodes only report their existing links, starts now that they can connect.
         tracking = TrackerState(settings, key, now=clock(), policy=access, get_degree=registry.get_neighbors_per_node)
@@ -63,7 +63,7 @@ async def serve_tracker(
             quotas=quotas,
             routers=(build_web_page_router(),),
             clock=clock,
-            report_health=lambda: monitor.report() | credentials.health(),
+            report_health=lambda: monitor.report() | credentials.status().report,
         )
         async with (
             tracker.run_background_tasks(),

@@ -154,3 +154,12 @@ def _get_cached_prologue(base_iri: str | None, prefixes: tuple[tuple[str, str], 
 def format_prefix_declarations(prefixes: Mapping[str, str]) -> str:
     """Write PREFIX declarations, on one line."""
     return " ".join(f"PREFIX {name}: <{iri}>" for name, iri in prefixes.items())
+
+
+def select_used_prefixes(prefixes: Mapping[str, str], text: str) -> dict[str, str]:
+    """Return the prefixes that a text may use. The result can have more, but never fewer."""
+    return {
+        name: iri
+        for name, iri in prefixes.items()
+        if re.search(rf"(?<![A-Za-z]){re.escape(name)}:" if name else ":", text)
+    }

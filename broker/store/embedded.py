@@ -479,9 +479,6 @@ class EmbeddedStore:
         report = self.dataset.health()
         if self.reader_pool is not None:
             report["readers"] = asdict(self.reader_pool.statistics())
-        for name, deriver in (("inference", self.reasoner), ("validation", self.validator)):
-            if deriver is not None:
-                report[name] = deriver.health()
         return report
 
     @property

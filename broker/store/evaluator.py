@@ -30,7 +30,7 @@ from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
-from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
 from triplewire.broker.sparql.budget import QueryTimeBudget, SlowQueryCooldowns, query_fingerprint
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
@@ -282,6 +282,7 @@ class PointInTimeDatasetView:
         self.quad_count = dataset.deleted_quad_tracker.current_quad_count
         self._validate_query = validate_query
         self._reader_process = reader_process
+        self._check_canceled = check_canceled
         self.now_ns = now_ns
         self._run_query = partial(_run_on_snapshot, reader_process, limits, check_canceled, max_cpu_s)
         self._lookups = SnapshotLookups(dataset, self._run_query, undo)
@@ -311,6 +312,12 @@ class PointInTimeDatasetView:
         """
         validated = self._validate_query(query)
         return evaluate_with_variable_values(validated, given, as_values, self._run_query)
+
+    def write_results(self, query: Query, choose_format: ResultFormatChooser, sink: SerializedResultSink) -> None:
+        """Write the serialized results of a query into `sink`, without a limit on their size. Raise like `evaluate`."""
+        validated = self._validate_query(query)
+        with translate_query_errors(validated):
+            self._reader_process.run_query(validated, choose_format, sink, self._check_canceled)
 
 
 def _run_on_snapshot(

@@ -65,6 +65,9 @@ class Reasoner(GraphDeriver, Protocol):
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
 
+    def resume_from_stamp(self) -> bool:
+        """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
+
     def write_stamp(self) -> None:
         """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
 
@@ -83,7 +86,7 @@ class Validator(GraphDeriver, Protocol):
     def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
         """Return a delta together with its change of the reports. Limits apply only if it `is_refusable`."""
 
-    def revalidate(self, delta: QuadDelta) -> QuadDelta:
+    def revalidate(self, delta: QuadDelta, *, may_omit: bool = False) -> QuadDelta:
         """Return a change of inferred triples together with what makes the reports agree with the data after it."""
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:

@@ -16,7 +16,7 @@ from typing import Any
 
 log = logging.getLogger("triplewire.broker.health")
 
-# The components that can fail. Each is a value of the metric's label, and is exported from the start.
+# The components that can fail, besides those of the parts. Each is a value of the metric's label.
 HEALTH_COMPONENTS = (
     "core",
     "updates",
@@ -36,13 +36,7 @@ HEALTH_COMPONENTS = (
     "leader",
     "streams",
     "trackers",
-    "outputs",
-    "inputs",
-    "inference",
-    "validation",
-    "triggers",
-    "retention",
-    "history",
+    "tasks",
     "monitoring",
 )
 # Only restarting the process recovers from a failure of this component.

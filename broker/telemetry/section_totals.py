@@ -26,6 +26,11 @@ class SectionTotals:
             self.remove(name)
             self._readers[name] = read_state
 
+    def continue_with(self, name: str, read_state: Callable[[], Mapping[str, Any]]) -> None:
+        """Register a section whose counters include those of the running section with the same name, if any."""
+        with self._lock:
+            self._readers[name] = read_state
+
     def remove(self, name: str) -> None:
         """Read a section's counters for the last time, and keep them in the totals. Ignore an unknown name."""
         with self._lock:

@@ -89,15 +89,15 @@ class ShapeValidator:
         self._counts.recount()
         return self._validate_everything(QuadDelta(frozenset(), frozenset()), may_omit=True)
 
-    def revalidate(self, delta: QuadDelta) -> QuadDelta:
+    def revalidate(self, delta: QuadDelta, *, may_omit: bool = False) -> QuadDelta:
         """Return a change of inferred triples together with what makes the reports agree with the data after it.
 
         Raises:
-            RequestTooLarge: The reports are complete, and could not stay so.
+            RequestTooLarge: The reports are complete, and could not stay so, unless they `may_omit` results.
             BrokerError: As `recompute` does.
         """
         self._counts.recount()
-        return self._validate_everything(delta, may_omit=bool(self._counts.omitted_by_source))
+        return self._validate_everything(delta, may_omit=may_omit or bool(self._counts.omitted_by_source))
 
     def _validate_everything(self, delta: QuadDelta, *, may_omit: bool) -> QuadDelta:
         change = self._run(

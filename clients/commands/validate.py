@@ -189,8 +189,8 @@ def _validate_files(
     files: Iterable[Path], validation_settings: dict[str, object], query: str
 ) -> tuple[list[Triple], list[Term]]:
     """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
-    from triplewire.broker.server.app import open_store
-    from triplewire.broker.server.parts.derivers import evaluate_shape_queries
+    from triplewire.broker.server.parts.deriver_swap import evaluate_shape_queries
+    from triplewire.broker.server.stores import open_store
 
     with tempfile.TemporaryDirectory(prefix="triplewire-") as directory:
         settings = {

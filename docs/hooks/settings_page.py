@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
-from triplewire.broker.server.settings.changes import RELOADABLE_SECTIONS
+from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
 
 if TYPE_CHECKING:
     from pathlib import Path

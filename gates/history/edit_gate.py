@@ -196,8 +196,8 @@ def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[l
     has_time = definition.time_index is not None
     values_by_key = BackfillParser(definition.key_columns, has_time=has_time, is_csv=is_csv).parse(body)
     expired_count = 0
-    if has_time and definition.max_age_us is not None:  # without `time`, an old value may still hold
-        cutoff_us = history.clock.read_ns() // 1000 - definition.max_age_us
+    if has_time and (max_age_us := history.writer.max_age_us):  # without `time`, an old value may still hold
+        cutoff_us = history.clock.read_ns() // 1000 - max_age_us
         for key, values in values_by_key.items():
             values_by_key[key] = {time_us: value for time_us, value in values.items() if time_us >= cutoff_us}
             expired_count += len(values) - len(values_by_key[key])

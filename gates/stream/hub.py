@@ -17,6 +17,7 @@ from triplewire.broker.config.stream_checks import check_stream, check_stream_de
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_FAILED_TASK_RESTART_DELAY_S = 1.0
 _SHUTDOWN_DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
 # Not allowed at run time: these access the broker's machine, or would have to survive a restart.
 _SETTINGS_FORBIDDEN_AT_RUNTIME = ("keep", "jsap", "python", "credentials", "ca")
@@ -73,8 +73,11 @@ class StreamHub:
         graph_writer: WriteExecutor,
         list_query_graphs: QueryGraphLister = lambda _: None,
         deletion_clock: DeletionClock | None = None,
+        *,
+        supervisor: Supervisor | None = None,
     ) -> None:
         """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs."""
+        self._supervisor = supervisor or Supervisor()
         self._list_query_graphs = list_query_graphs
         self._deletion_clock = deletion_clock or DeletionClock(config.store.confirmed_date)
         self.feeds_by_stream_name: dict[str, Feed] = {}
@@ -244,7 +247,7 @@ class StreamHub:
             elif config.overlay and self._config.store.query_endpoint:
                 log.warning("%s: after a restart, events of other relays may be stored twice or not at all", name)
             target = managed.store_sink = StoreSink(stream, config.store_graph, self._graph_writer, nesting, checkpoint)
-            managed.store_sink_task = asyncio.create_task(_run_with_restart(managed.store_sink.run, name))
+            managed.store_sink_task = self._supervisor.start(f"storing the stream {name}", managed.store_sink.run)
             if config.kind == "publish":
                 managed.client_facing_feed = managed.store_sink
         if config.overlay:
@@ -257,7 +260,9 @@ class StreamHub:
                 managed.relay_replicated_feed.adjust_consumer_count(1)
         managed.event_source = create_source(target)
         if managed.event_source is not None:
-            managed.event_source_task = asyncio.create_task(_run_with_restart(managed.event_source.run, name))
+            managed.event_source_task = self._supervisor.start(
+                f"the source of the stream {name}", managed.event_source.run
+            )
         self._streams_by_name[name] = managed
         self.feeds_by_stream_name[name] = managed.client_facing_feed
         log.info("opened stream %s (%s)", name, config.kind)
@@ -284,18 +289,6 @@ class StreamHub:
             upstream_url(name, config)
             return lambda target: RemoteStreamSource(target, self._config.paths)
         return lambda _: None
-
-
-async def _run_with_restart(run: Callable[[], Any], name: str) -> None:
-    """Run the task that produces or stores the events of the stream `name`, and restart it after any exception."""
-    while True:
-        try:
-            await run()
-        except Exception:
-            log.exception("a task of stream %s failed and will be restarted", name)
-            await asyncio.sleep(_FAILED_TASK_RESTART_DELAY_S)
-        else:
-            return
 
 
 async def _close_stream(managed: _ManagedStream) -> None:

@@ -143,9 +143,8 @@ def _explain_unknown_path(request: Request, paths: PathsConfig, streams: Callabl
 def create_monitoring_routes(
     monitor: OperationsMonitor,
     count_subscriptions: Callable[[SubscriberId], int],
-    describe_triggers: Callable[[Rights], list[dict[str, Any]]] | None = None,
 ) -> APIRouter:
-    """Create the routes /alerts, /errors, /triggers and /connections, which require the scope admin."""
+    """Create the routes /alerts, /errors and /connections, which require the scope admin."""
     router = APIRouter()
 
     @router.get("/alerts")
@@ -157,12 +156,6 @@ def create_monitoring_routes(
     async def list_errors() -> JSONResponse:
         """List the recent errors and rejected requests, newest first."""
         return JSONResponse({"errors": monitor.recent_errors.list_entries()})
-
-    @router.get("/triggers")
-    async def list_triggers(request: Request) -> JSONResponse:
-        """List the triggers with their updates. Clients that may read all graphs also get the latest runs."""
-        access: Access = request.scope[CLIENT_ACCESS_ASGI_KEY]
-        return JSONResponse({"triggers": describe_triggers(access.rights) if describe_triggers else []})
 
     @router.get("/connections")
     async def list_connections() -> JSONResponse:
@@ -181,6 +174,19 @@ def create_monitoring_routes(
         if not monitor.subscriber_connections.disconnect(number):
             raise HTTPException(404, "no such connection")
         return Response(status_code=204)
+
+    return router
+
+
+def create_trigger_routes(describe_triggers: Callable[[Rights], list[dict[str, Any]]]) -> APIRouter:
+    """Create the route /triggers, which requires the scope admin."""
+    router = APIRouter()
+
+    @router.get("/triggers")
+    async def list_triggers(request: Request) -> JSONResponse:
+        """List the triggers with their updates. Clients that may read all graphs also get the latest runs."""
+        access: Access = request.scope[CLIENT_ACCESS_ASGI_KEY]
+        return JSONResponse({"triggers": describe_triggers(access.rights)})
 
     return router
 

@@ -134,59 +134,25 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("following.lag_s", "following_lag_seconds", "Replication lag behind the leader"),
     ("following.snapshots", "following_snapshots_total", "Snapshots fetched from the leader"),
     ("following.connections", "following_connections_total", "Connections opened to the leader"),
-    ("outputs.sent", "output_messages_total", "Messages delivered by outputs"),
-    ("outputs.waiting", "output_messages_waiting", "Messages that outputs have not yet delivered"),
-    ("outputs.waiting_bytes", "output_waiting_bytes", "Size of the messages that outputs have not yet delivered"),
-    ("outputs.set_aside", "output_messages_set_aside_total", "Messages that outputs set aside as undeliverable"),
-    ("inputs.taken", "input_messages_total", "Messages processed by inputs"),
-    ("inputs.refused", "input_messages_refused_total", "Input messages that could not become an update"),
-    ("inputs.set_aside", "input_messages_set_aside", "Refused messages that inputs keep for a retry"),
-    ("inputs.unchanged", "input_messages_unchanged_total", "Input messages whose update changed nothing"),
-    ("inputs.skipped", "input_skipped_total", "Elements without a value and retained messages that inputs skipped"),
-    ("inputs.lost", "input_messages_lost_total", "MQTT messages with QoS 0 dropped because too many were waiting"),
-    ("inputs.waiting", "input_messages_waiting", "Messages that inputs have yet to process"),
-    ("inputs.lag_s", "input_lag_seconds", "Time for which the oldest message of any input has been waiting"),
-    ("inputs.silence_s", "input_silence_seconds", "Longest time for which an input has received no message"),
-    ("inference.rules", "inference_rules", "Rules that infer triples"),
-    ("inference.graphs", "inference_graphs", "Named graphs in which triples are inferred"),
-    ("inference.triples", "inferred_triples", "Triples that are inferred and not asserted"),
-    ("inference.busy_s", "inference_seconds_total", "Time spent on computing inferred triples"),
-    ("inference.background", "inference_background_total", "Inferences computed in a separate process"),
-    ("inference.refused", "inference_refused_total", "Updates refused because inference exceeded a limit"),
-    ("validation.results", "validation_results", "Results in the validation reports, of any severity"),
-    ("validation.violations", "validation_violations", "Results with the severity sh:Violation"),
-    ("validation.warnings", "validation_warnings", "Results with the severity sh:Warning"),
-    ("validation.skipped", "validation_skipped", "Unsupported parts of the shapes that validation leaves out"),
-    ("validation.refused", "validation_refused_total", "Updates refused because they would add a violation"),
-    ("validation.over_limit", "validation_over_limit_total", "Updates refused because validation exceeded a limit"),
-    ("validation.busy_s", "validation_seconds_total", "Time spent on validation"),
-    ("validation.background", "validation_background_total", "Validations computed in a separate process"),
-    ("triggers.runs", "trigger_runs_total", "Updates applied by triggers"),
-    ("triggers.solutions", "trigger_solutions_total", "Solutions for which triggers have run"),
-    ("triggers.waiting", "trigger_solutions_waiting", "Solutions for which triggers have yet to run"),
-    ("triggers.remaining", "trigger_solutions_remaining", "Solutions that still hold after their run"),
-    ("triggers.failures", "trigger_failures_total", "Failed updates and subscriptions of triggers"),
-    ("triggers.stopped", "triggers_stopped", "Triggers that were stopped because they did not settle"),
-    ("retention.watched", "retention_times", "Stored times that retention watches"),
-    ("retention.invalid", "retention_invalid_times", "Values of time properties that are not times"),
-    ("retention.expired", "retention_subjects_total", "Subjects deleted by retention"),
-    ("retention.quads", "retention_quads_total", "Quads deleted by retention"),
-    ("retention.failures", "retention_failures_total", "Failed batches of retention"),
-    ("retention.lag_s", "retention_lag_seconds", "Time by which the oldest subject is overdue"),
-    ("history.recorded", "history_points_total", "Points that histories have stored"),
-    ("history.waiting", "history_updates_waiting", "Updates whose points histories have yet to store"),
-    ("history.skipped", "history_rows_skipped_total", "Rows that histories skipped for lack of a key, time or value"),
-    ("history.deleted", "history_points_deleted_total", "Points that histories have deleted for their age"),
-    ("history.failures", "history_failures_total", "Failed attempts to compute or store points"),
-    ("history.size", "history_bytes", "Size of the files of histories"),
     *RELAY_METRIC_DEFINITIONS,
 )
 
 
 class BrokerMetrics:
-    """Prometheus collector for the broker's state, exported together with the collectors in `meters`."""
+    """Prometheus collector for the broker's state, exported together with the collectors in `meters`.
 
-    def __init__(self, get_broker_health: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
+    `components` are all that can have a problem, and `part_metrics` extend the table above.
+    """
+
+    def __init__(
+        self,
+        get_broker_health: Callable[[], dict[str, Any]],
+        meters: tuple[Collector, ...],
+        components: Iterable[str] = HEALTH_COMPONENTS,
+        part_metrics: Iterable[tuple[str, str, str]] = (),
+    ) -> None:
+        self._components = tuple(components)
+        self._definitions = (*_BROKER_METRIC_DEFINITIONS, *part_metrics)
         self._get_broker_health = get_broker_health
         exporter = MetricsExporter(self, meters)
         self.render = exporter.render
@@ -196,10 +162,10 @@ class BrokerMetrics:
         """Yield the current metrics. This is the interface of a Prometheus collector."""
         state = self._get_broker_health()
         yield build_metric("triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck")
-        yield from collect_component_failure_gauge(state.get("problems"))
+        yield from collect_component_failure_gauge(state.get("problems"), self._components)
         yield create_build_info_metric("triplewire_")
         yield from _collect_subscription_count_gauges(state.get("kinds", ()))
-        for path, name, description in _BROKER_METRIC_DEFINITIONS:
+        for path, name, description in self._definitions:
             value: Any = state
             for key in path.split("."):
                 value = value.get(key) if isinstance(value, dict) else None
@@ -208,12 +174,14 @@ class BrokerMetrics:
             yield build_metric(f"triplewire_{name}", description, value)
 
 
-def collect_component_failure_gauge(problems: Container[str] | None) -> Iterator[Metric]:
+def collect_component_failure_gauge(
+    problems: Container[str] | None, components: Iterable[str] = HEALTH_COMPONENTS
+) -> Iterator[Metric]:
     """Yield a gauge that is 1 for each component of the broker named in `problems`, and 0 for the healthy ones."""
     if problems is None:
         return
     gauge = GaugeMetricFamily("triplewire_problem", "Whether a part of the broker has a problem", labels=["part"])
-    for part in HEALTH_COMPONENTS:
+    for part in components:
         gauge.add_metric([part], float(part in problems))
     yield gauge
 

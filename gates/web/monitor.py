@@ -14,13 +14,13 @@ from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.subscribers.connections import SubscriberConnections
 
 if TYPE_CHECKING:
     from .alerts import AlertEvaluator
     from .metrics import BrokerMetrics
 
-log = logging.getLogger("triplewire.gates.web")
 
 _ALERT_EVALUATION_INTERVAL_S = 15.0
 _ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
@@ -67,15 +67,16 @@ class OperationsMonitor:
         self.recent_errors = RecentErrors()
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def running(self, supervisor: Supervisor) -> AsyncIterator[None]:
         """Collect errors from the log and evaluate the alert rules periodically while the context is open."""
         logger = logging.getLogger(_ROOT_LOGGER_NAME)
         logger.addHandler(self.recent_errors)
-        task = asyncio.create_task(self._evaluate_alerts_periodically())
         try:
-            yield
+            async with supervisor.repeating(
+                "evaluating the alerts", _ALERT_EVALUATION_INTERVAL_S, self._evaluate_alerts
+            ):
+                yield
         finally:
-            task.cancel()
             logger.removeHandler(self.recent_errors)
 
     def list_alerts(self) -> list[dict[str, Any]]:
@@ -95,15 +96,8 @@ class OperationsMonitor:
 
         return AlertEvaluator(self._get_metrics().collect_all)
 
-    async def _evaluate_alerts_periodically(self) -> None:
-        while True:
-            await asyncio.sleep(_ALERT_EVALUATION_INTERVAL_S)
-            try:
-                if self._alert_evaluator is None:
-                    evaluator = await asyncio.to_thread(self._create_alert_evaluator)
-                    self._alert_evaluator = self._alert_evaluator or evaluator
-                self._evaluate_alert_rules(self._alert_evaluator)
-            except OSError as error:  # usually temporary, such as running out of file descriptors
-                log.warning("cannot evaluate the alert rules: %s", error)
-            except Exception:
-                log.exception("failed to evaluate the alert rules")
+    async def _evaluate_alerts(self) -> None:
+        if self._alert_evaluator is None:
+            evaluator = await asyncio.to_thread(self._create_alert_evaluator)
+            self._alert_evaluator = self._alert_evaluator or evaluator
+        self._evaluate_alert_rules(self._alert_evaluator)

@@ -133,7 +133,7 @@ def test_insertion_is_refused_even_if_the_derived_graph_has_the_triple(reporting
 def test_retention_ignores_derived_graphs(reporting):
     reporting.advance(3600)
     assert len(reporting.quads) == 2
-    assert reporting.core.health()["retention"]["watched"] == 0
+    assert reporting.core.status().report["retention"]["watched"] == 0
 
 
 def test_only_the_asserted_quads_of_a_dump_are_selected():

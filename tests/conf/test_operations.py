@@ -18,7 +18,7 @@ from support.subscriber import Subscriber
 from support.validation import SENSOR_SHAPE, write_shapes
 from support.value_histories import VALUES
 
-from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
+from triplewire.broker.server.parts.table import ALL_COMPONENTS
 
 OPERATIONS = files("triplewire.conf.operations")
 DASHBOARD = json.loads(OPERATIONS.joinpath("grafana.json").read_text(encoding="utf-8"))
@@ -196,7 +196,7 @@ def test_documented_metrics_are_exported_by_broker(shown):
 def test_docs_say_what_to_do_about_exactly_the_problems_that_health_can_report():
     table = BOOK.split("## Failing components")[1].split("\n## ")[0]
     rows = re.findall(r"^\| (`.+?`) \| (.+) \|$", table, re.MULTILINE)[1:]
-    assert sorted(name for names, _ in rows for name in re.findall(r"\w+", names)) == sorted(HEALTH_COMPONENTS)
+    assert sorted(name for names, _ in rows for name in re.findall(r"\w+", names)) == sorted(ALL_COMPONENTS)
 
 
 def test_every_problem_that_health_can_report_raises_an_alert():
@@ -204,4 +204,4 @@ def test_every_problem_that_health_can_report_raises_an_alert():
     covered = {name for pattern in patterns for name in pattern.split("|")}
     # These two have alerts on metrics of their own.
     assert {"triplewire_healthy", "triplewire_following_connected"} <= metrics_of(rule["expr"] for rule in RULES)
-    assert covered | {"core", "leader"} == set(HEALTH_COMPONENTS)
+    assert covered | {"core", "leader"} == set(ALL_COMPONENTS)

@@ -22,7 +22,7 @@ from support.reloading import write_settings
 from triplewire.broker.model import ClockTick
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
 from triplewire.broker.security.authority import AllowAllAuthority
-from triplewire.broker.server import app, ports
+from triplewire.broker.server import app, ports, routes
 from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.broker.server.settings.source import SettingsSource
 
@@ -75,7 +75,7 @@ class Host:
     async def reload(self, settings, is_confirmed):
         """Replace the settings file, and return the report of a reload."""
         write_settings(self._source.path, settings)
-        return await self._broker.reload_settings(is_dry_run=False, is_confirmed=is_confirmed)
+        return await self._broker.reloader.reload(is_dry_run=False, is_confirmed=is_confirmed)
 
     def _set_clocks(self, now_s, clock_error_s):
         self._now_ns, self._uptime_s = now_s * 10**9, now_s - clock_error_s
@@ -86,9 +86,9 @@ class Host:
         config = broker.config
         async with (
             ports.bind_http_sockets(config, None) as sockets,
-            ports.open_websocket_ports(config, broker.create_websocket_gate(), None) as websockets,
+            ports.open_websocket_ports(config, routes.create_websocket_gate(broker), None) as websockets,
             ports.open_http_ports(
-                config, broker.create_router(), websockets, None, broker.quotas, sockets=sockets
+                config, routes.create_router(broker), websockets, None, broker.quotas, sockets=sockets
             ) as addresses,
         ):
             yield addresses
@@ -104,17 +104,13 @@ class Host:
         is_set_back = now_ns < self._now_ns
         self._set_clocks(now_s, clock_error_s)
         if is_set_back:
-            await broker.scheduler.submit(ClockTick(clock_moved_back=True))
+            await broker.engine.scheduler.submit(ClockTick(clock_moved_back=True))
         for _ in range(_MAX_TICKS):
             # The first tick is unconditional, because one of the broker's own timer may be in progress.
-            await broker.scheduler.submit(ClockTick())
-            due_at_ns = (
-                broker.subscriptions.query_deadline_schedule.next_deadline_ns
-                if broker.automation is None
-                else broker.automation.next_clock_tick_at_ns
-            )
+            await broker.engine.scheduler.submit(ClockTick())
+            due_at_ns = broker.engine.executor.next_clock_tick_at_ns
             if due_at_ns is None or due_at_ns > now_ns:
-                health = broker.status_reporter.health()
+                health = broker.status.health()
                 if not health.get("validation", {}).get("queries_pending"):
                     return health
                 await asyncio.sleep(0.02)  # for a background evaluation
@@ -122,7 +118,7 @@ class Host:
 
     async def catch_up(self, sequence, has_leader_restarted):
         """Wait until a follower has exactly the records of its leader, whose last one is `sequence`."""
-        state = self._broker.follower.replication_state
+        state = self._broker.replication.follower.replication_state
         min_connections = self._connection_count + has_leader_restarted
         async with asyncio.timeout(60):
             while not (
@@ -136,7 +132,7 @@ class Host:
     async def die_after(self, write_count):
         """Kill this process after `write_count` further writes, before the last write is acknowledged."""
         remaining = iter(range(write_count - 1, -1, -1))
-        self._broker.store.dataset.add_change_listener(
+        self._broker.engine.store.dataset.add_change_listener(
             lambda _: next(remaining) or os.kill(os.getpid(), signal.SIGKILL)
         )
 

@@ -113,7 +113,7 @@ def test_report_on_223p_building_equals_that_of_jena(tmp_path, jena, graph):
                 durations_s.append(time.process_time() - started_at)
             violated_shapes |= compare()
         assert len(violated_shapes) >= 8
-        state = broker.core.describe_constraints()
+        state = broker.core.status().report["validation"]
         assert broker.health["queries"] - len(state["queries_full"]) - len(state["queries_background"]) >= 70
     print(f"\nan edit: median {statistics.median(durations_s):.4f} s, mean {statistics.mean(durations_s):.4f} s")
     print(f"Jena: {jena.durations_s[-3:]} s; {len(violated_shapes)} SPARQL constraints had results; {state}")

@@ -12,6 +12,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
+from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
@@ -19,9 +20,11 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import EvaluationTooSlow, StoreError
-from triplewire.broker.model import ClockTick, OffloadedTaskDone
+from triplewire.broker.model import ClockTick, CoreRequestOutcome, OffloadedTaskDone
 from triplewire.broker.namespaces import STANDARD_PREFIXES
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.parts.automation import AutomationPart
+from triplewire.broker.server.parts.section_digests import SectionDigests
+from triplewire.broker.server.stores import open_store
 
 from .clocked import ANALYSE, SECOND, START, ManualClockCore
 from .stores import EX
@@ -62,7 +65,9 @@ class AutomatedBroker(ManualClockCore):
         self.background = self.store.query_evaluator and BackgroundQueryCoordinator(
             self.store, self.subscriptions, 60, 2
         )
-        self.core = Automation(Core(self.store, self.subscriptions, self.background), self.store, config)
+        self.core = Automation(Core(self.store, self.subscriptions, self.background), self.store)
+        sections = AutomationPart.check(config, ProblemCollector(), SectionDigests(config))
+        self.core.reconfigure(config, sections.trigger_updates, sections.expiry_rules, (), CoreRequestOutcome())
         self.core.start_term()
         self.execute(ClockTick())
 
@@ -98,7 +103,9 @@ class AutomatedBroker(ManualClockCore):
 
     @property
     def is_scanning(self):
-        return any(policy["scanning"] for policy in self.core.health().get("retention", {"of": {}})["of"].values())
+        return any(
+            policy["scanning"] for policy in self.core.status().report.get("retention", {"of": {}})["of"].values()
+        )
 
     def _take_scan_result(self):
         self.execute(ClockTick())

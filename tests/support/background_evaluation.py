@@ -24,7 +24,7 @@ from triplewire.broker.model import (
     UnsubscribeRequest,
     Update,
 )
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.naive import NaiveSpu

@@ -8,7 +8,7 @@ from triplewire.broker.config import JournalConfig, LimitsConfig, SchedulerConfi
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import Query, Update
 from triplewire.broker.remote_store.store import EndpointStore
-from triplewire.broker.server.app import open_query_process_pool
+from triplewire.broker.server.stores import open_query_process_pool
 from triplewire.broker.store.embedded import EmbeddedStore
 
 EX = "http://example.org/"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
+from triplewire.broker.lifecycle import Status
 from triplewire.gates.tls import ServerCertificate
 
 
@@ -26,15 +27,17 @@ class ReloadableCredentials:
             self._tls.reload()
         self._are_permissions_current = self._reload_permissions()
 
-    def health(self) -> dict[str, Any]:
-        """Return the section `certificate` of the health report, if there is a certificate."""
+    def status(self) -> Status:
+        """Report the expiry of the certificate, if there is one, and the files that could not be reloaded."""
+        return Status(self._report_certificate(), self._find_problems())
+
+    def _report_certificate(self) -> dict[str, Any]:
         if self._tls is None or (expires_at := self._tls.expires_at) is None:
             return {}
         remaining_s = round((expires_at - datetime.now(UTC)).total_seconds())
         return {"certificate": {"expires_at": expires_at.isoformat(), "remaining_s": remaining_s}}
 
-    def health_problems(self) -> dict[str, str]:
-        """Return a description of each problem, by component. An empty text is no problem."""
+    def _find_problems(self) -> dict[str, str]:
         failures = []
         if self._tls is not None and self._tls.reload_error:
             failures.append(f"the previous certificate is still in use: {self._tls.reload_error}")

@@ -29,6 +29,7 @@ from triplewire.broker.journal.receipts import (
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.runtime.file_copies import check_database, copy_locked_database, list_database_files
 from triplewire.broker.runtime.files import fsync_folder, set_aside
+from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, decode_ages
 
 SHARED_STATE_FILE_NAME = "shared-state.jsonl.gz"  # only in a backup of brokers on Kafka
 
@@ -59,6 +60,7 @@ class FileKind(Enum):
     RECEIPTS = f"/{RECEIPT_CHECKPOINT_FILE_NAME}"
     SHARED_STATE = f"/{SHARED_STATE_FILE_NAME}"
     CLOCK = f"/{CLOCK_FILE_NAME}"
+    AGES = f"/{AGES_FILE_NAME}"
     OTHER = "*"
 
 
@@ -72,6 +74,7 @@ _LOSS_BY_KIND = {
     FileKind.SESSION_KEY: "all logins in the web interface end",
     FileKind.RECEIPTS: "only the idempotency keys in the journal are known",
     FileKind.CLOCK: "the clock is compared with the time of the journal's last record",
+    FileKind.AGES: "the maximum ages of the next start count as confirmed",
 }
 
 
@@ -113,7 +116,7 @@ class SideFile:
             return f"it is damaged: {error}"
         return ""
 
-    def _check_content(self) -> None:
+    def _check_content(self) -> None:  # noqa: C901 - one case for each kind
         match self.kind:
             case FileKind.HISTORY | FileKind.INPUT | FileKind.OUTPUT | FileKind.CLIENTS:
                 with self._open_database() as connection:
@@ -139,6 +142,8 @@ class SideFile:
                 JournalState.decode_file(self.path.read_bytes())
             case FileKind.CLOCK:
                 ClockState.decode(self.path.read_bytes())
+            case FileKind.AGES:
+                decode_ages(self.path.read_bytes())
             case FileKind.OTHER:
                 self.path.open("rb").close()
 

@@ -1,162 +1,135 @@
-"""Assembly of the reasoner and the validator, which maintain a store's derived graphs."""
+"""The part for inference and validation."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Container, Iterator
-from functools import partial
 from typing import TYPE_CHECKING
 
-from triplewire.broker.derived_graphs import DerivedKind
-from triplewire.broker.errors import InvalidSetting, RequestTooLarge
-from triplewire.broker.model import QuadDelta
-from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.protocol import BeforeWriteCallback, Reasoner, Validator, ignore_before_write
-from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
+from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.errors import ConfigError, InvalidSetting, NotTheJournalWriter
+from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
+from triplewire.broker.telemetry.section_totals import SectionTotals
+
+from .deriver_swap import DeriverSections, DeriverSwap, start_derivers
+from .part import Part, PartContext, Transition
+from .section_digests import SectionDigests, digest_file
 
 if TYPE_CHECKING:
-    from triplewire.broker.inference.reasoner import RuleReasoner
-    from triplewire.broker.server.settings.checking import CheckedSettings
+    from triplewire.broker.inference.rules import Rule
 
-# For each kind, the setting that turns it on, and what to correct if it exceeds a limit.
-_SETTINGS_AND_CULPRITS = {
-    DerivedKind.INFERRED: ("inference.rules", "the rule"),
-    DerivedKind.REPORT: ("validation.shapes", "the shapes"),
-}
-
-
-def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
-    """Install the store's reasoner and validator, and make the stored derived graphs agree with the settings.
-
-    Raises:
-        InvalidSetting: The results of the rules exceed a limit.
-    """
-    config = settings.config
-    reasoner = _create_reasoner(store, settings)
-    _install_derivers(store, reasoner, _create_validator(store, settings))
-    # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
-    if config.follow.url or config.journal.kafka:
-        return
-    with store.store_lock:
-        for kind in store.list_derived_kinds():
-            if kind not in store.derivers:
-                store.recompute_derived_graphs(kind)
-        if reasoner is not None:
-            with _explain_limit(DerivedKind.INFERRED):
-                reasoner.start(partial(store.recompute_derived_graphs, DerivedKind.INFERRED))
-        if store.validator is not None:
-            store.recompute_derived_graphs(DerivedKind.REPORT)
+_METRICS = (
+    ("inference.rules", "inference_rules", "Rules that infer triples"),
+    ("inference.graphs", "inference_graphs", "Named graphs in which triples are inferred"),
+    ("inference.triples", "inferred_triples", "Triples that are inferred and not asserted"),
+    ("inference.busy_s", "inference_seconds_total", "Time spent on computing inferred triples"),
+    ("inference.background", "inference_background_total", "Inferences computed in a separate process"),
+    ("inference.refused", "inference_refused_total", "Updates refused because inference exceeded a limit"),
+    ("validation.results", "validation_results", "Results in the validation reports, of any severity"),
+    ("validation.violations", "validation_violations", "Results with the severity sh:Violation"),
+    ("validation.warnings", "validation_warnings", "Results with the severity sh:Warning"),
+    ("validation.skipped", "validation_skipped", "Unsupported parts of the shapes that validation leaves out"),
+    ("validation.refused", "validation_refused_total", "Updates refused because they would add a violation"),
+    ("validation.over_limit", "validation_over_limit_total", "Updates refused because validation exceeded a limit"),
+    ("validation.busy_s", "validation_seconds_total", "Time spent on validation"),
+    ("validation.background", "validation_background_total", "Validations computed in a separate process"),
+)
 
 
-def check_derived_graph_limits(store: EmbeddedStore) -> None:
-    """Compute the inferred triples without writing them, so that a broker on Kafka fails now, and not at a takeover.
+class DeriversPart(Part[DeriverSections]):
+    """The store's reasoner and validator. They compute during the commit, because no update may come between."""
 
-    Raises:
-        InvalidSetting: The results of the rules exceed a limit.
-    """
-    with store.store_lock:
-        if store.reasoner is not None:
-            with _explain_limit(DerivedKind.INFERRED):
-                store.reasoner.recompute()
+    config_fields = components = ("inference", "validation")
+    metrics = _METRICS
 
+    def __init__(self, context: PartContext) -> None:
+        super().__init__(context)
+        self._totals = {
+            "inference": SectionTotals(counters=("busy_s", "background", "refused")),
+            "validation": SectionTotals(counters=("busy_s", "background", "refused", "over_limit")),
+        }
 
-def evaluate_shape_queries(store: EmbeddedStore) -> None:
-    """Add the results of SPARQL constraints and targets to the reports of a store that no broker is serving."""
-    assert store.validator is not None
-    with store.store_lock:
-        write = partial(store.write_derived_graphs, before_write=ignore_before_write)
-        store.validator.evaluate_queries_once(store.evaluate, write)
+    @staticmethod
+    def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> DeriverSections:
+        """Read the rules and the shapes."""
+        sections = DeriverSections()
+        if config.inference.rules:
+            with problems.collect():
+                sections.rules = _load_rules(config, digests)
+        if config.validation.shapes:
+            from triplewire.broker.validation.reader import load_shapes
 
+            # The digest comes first, so that the next reload notices an edit that falls between the two readings.
+            digests.add("validation", config.validation, sorted(set(map(digest_file, config.validation.shapes))))
+            with problems.collect():
+                sections.shapes = load_shapes(config.validation, config.limits)
+        return sections
 
-class DeriverChange:
-    """The replacement of a running store's rules or shapes, on the core thread.
+    async def plan(self, sections: DeriverSections, transition: Transition) -> Change | None:
+        """Plan the change. A start always has one, because the stored graphs may come from other settings."""
+        is_needed = transition.reason is Reason.START or transition.changes.affect(*self.config_fields)
+        if not is_needed or self.context.engine.embedded_store is None:
+            return None
+        return _DeriversChange(self.context, self._totals, sections, transition)
 
-    Call `prepare`, then `write` if this broker writes its own derived graphs, and `commit`. After an error, call
-    `discard`. The store must not change in between.
-    """
-
-    def __init__(self, store: EmbeddedStore, settings: CheckedSettings, unchanged_sections: Container[str]) -> None:
-        self._store = store
-        self._is_follower = bool(settings.config.follow.url)
-        self._reasoner = store.reasoner if "inference" in unchanged_sections else _create_reasoner(store, settings)
-        self._validator = store.validator if "validation" in unchanged_sections else _create_validator(store, settings)
-        self._delta = QuadDelta(frozenset(), frozenset())
-        self._is_written = False
-
-    def prepare(self) -> None:
-        """Compute the change of the inferred triples and of the reports. Raise `InvalidSetting` at a limit."""
-        store = self._store
-        with store.store_lock:
-            if self._is_follower:
-                if self._validator is not None:
-                    self._validator.count_stored_results()
-                return
-            pause = None if store.query_evaluator is None else store.query_evaluator.release_store_lock_briefly
-            with _explain_limit(DerivedKind.INFERRED):
-                if self._reasoner is None:
-                    delta = compute_removal_delta(store.dataset.store, DerivedKind.INFERRED, pause)
-                elif self._reasoner is store.reasoner:  # it must forget what it has computed for a refused update
-                    delta = self._reasoner.add_consequences(self._delta)
-                else:
-                    delta = self._reasoner.recompute()
-            with _explain_limit(DerivedKind.REPORT):
-                if self._validator is None:
-                    reports = DerivedKind.REPORT.list_graphs(store.dataset.store).values()
-                    self._delta = add_graph_drops(store.dataset.store, delta, reports, pause)
-                else:
-                    self._delta = self._validator.revalidate(delta)
-
-    def write(self, before_write: BeforeWriteCallback) -> None:
-        """Write the prepared change as one update. After a `BrokerError`, the dataset is as it was."""
-        if self._store.reasoner is not None and self._store.reasoner is not self._reasoner:
-            self._store.reasoner.remove_stamp()
-        self._store.write_derived_graphs(self._delta, before_write)
-        self._is_written = True
-
-    def commit(self) -> None:
-        """Apply the new rules and shapes to all further updates."""
-        store = self._store
-        if self._is_written and self._reasoner is not None and self._reasoner is not store.reasoner:
-            self._reasoner.write_stamp()
-        for old, new in ((store.reasoner, self._reasoner), (store.validator, self._validator)):
-            if old is not None and old is not new:
-                old.detach()
-        _install_derivers(store, self._reasoner, self._validator)
-
-    def discard(self) -> None:
-        """Give up the new rules and shapes."""
-        for old, new in ((self._store.reasoner, self._reasoner), (self._store.validator, self._validator)):
-            if new is not None and new is not old:
-                new.detach()
+    def status(self) -> Status:
+        """Return the counters of the derivers that are on, and the problem of the validator."""
+        status = Status()
+        for name, totals in self._totals.items():
+            report = totals.report()
+            if state := report.pop("of").get(name):
+                status.report[name] = state | report | {"busy_s": round(report["busy_s"], 3)}
+        if (store := self.context.engine.embedded_store) is not None and (validator := store.validator) is not None:
+            status.problems["validation"] = validator.describe_problem()
+        return status
 
 
-def _create_reasoner(store: EmbeddedStore, settings: CheckedSettings) -> RuleReasoner | None:
-    if not settings.config.inference.rules or settings.config.follow.url:
-        return None
-    from triplewire.broker.inference.reasoner import RuleReasoner
+class _DeriversChange(Change):
+    def __init__(
+        self, context: PartContext, totals: dict[str, SectionTotals], sections: DeriverSections, transition: Transition
+    ) -> None:
+        super().__init__()
+        self._context = context
+        self._store = context.engine.require_embedded_store()
+        self._totals = totals
+        self._sections = sections
+        self._transition = transition
 
-    return RuleReasoner(settings.rules, store.dataset, settings.config, store.query_evaluator)
+    def commit(self, transaction: Transaction) -> None:
+        config = self._transition.config
+        if self._transition.reason is Reason.START:  # which counts as no update
+            start_derivers(self._store, config, self._sections)
+        else:
+            swap = DeriverSwap(self._store, config, self._sections, self._transition.changes.unchanged)
+            transaction.undo.callback(swap.discard)
+            swap.compute()
+            if not config.follow.url:
+                with contextlib.suppress(NotTheJournalWriter):  # this broker recomputes when it takes over
+                    transaction.outcome = self._context.engine.core.execute_write(swap.write)
+            swap.install()
+        transaction.make_final()
+
+    def adopt(self) -> None:
+        for name, deriver in (("inference", self._store.reasoner), ("validation", self._store.validator)):
+            if deriver is None:
+                self._totals[name].remove(name)
+            elif name not in self._transition.changes.unchanged:
+                self._totals[name].add(name, deriver.health)
+        self._context.access_control.set_source_graphs(select_source_graphs(self._transition.config))
 
 
-def _create_validator(store: EmbeddedStore, settings: CheckedSettings) -> Validator | None:
-    if settings.shapes is None:
-        return None
-    from triplewire.broker.validation.validator import ShapeValidator
+def _load_rules(config: Config, digests: SectionDigests) -> list[Rule]:
+    from triplewire.broker.inference.rules import load_rules
 
-    return ShapeValidator(store.dataset, settings.config, store.query_evaluator, settings.shapes)
-
-
-def _install_derivers(store: EmbeddedStore, reasoner: Reasoner | None, validator: Validator | None) -> None:
-    store.reasoner = reasoner
-    store.validator = validator
-    derivers = {DerivedKind.INFERRED: reasoner, DerivedKind.REPORT: validator}
-    store.derivers = {kind: deriver for kind, deriver in derivers.items() if deriver is not None}
-
-
-@contextlib.contextmanager
-def _explain_limit(kind: DerivedKind) -> Iterator[None]:
     try:
-        yield
-    except RequestTooLarge as error:
-        setting, culprit = _SETTINGS_AND_CULPRITS[kind]
-        raise InvalidSetting(setting, f"{error}; correct {culprit}, or raise the limit") from error
+        rules = load_rules(config.inference.rules, config.sparql, config.limits)
+    except InvalidSetting:
+        raise
+    except ConfigError as error:  # it names only the rule's own file and line
+        raise InvalidSetting("inference.rules", str(error)) from error
+    patterns = sorted(
+        [[list(map(str, triple)) for triple in part] for part in (rule.head, rule.body)] for rule in rules
+    )
+    digests.add("inference", config.inference, patterns)
+    return rules

@@ -13,14 +13,15 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterable
-from dataclasses import asdict
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.config import Config, HistoryConfig, InputConfig, OutputConfig
+from triplewire.broker.config import Config, InputConfig, OutputConfig
 from triplewire.broker.config.connector_kinds import MQTT
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.sparql.prologue import select_used_prefixes
 
 _SECRET_FILE_SETTINGS = ("secret", "ca", "certificate", "certificate_key")
 _LOCAL_SETTINGS = frozenset(
@@ -43,7 +44,15 @@ class SectionDigests:
         self.shared: dict[str, str] = {}
         self._sparql = config.sparql
 
-    def add(self, name: str, section: Any, contents: object = None, *, sparql: Iterable[str] | None = None) -> None:
+    def add(
+        self,
+        name: str,
+        section: Any,
+        contents: object = None,
+        *,
+        sparql: Iterable[str] | None = None,
+        is_shared: bool = True,
+    ) -> None:
         """Compute the digests of a section.
 
         Args:
@@ -51,13 +60,14 @@ class SectionDigests:
             section: The section's settings.
             contents: What the section has read from files, as a value for JSON.
             sparql: The texts that the section interprets with the settings in `[sparql]`, if any.
+            is_shared: Whether all brokers on Kafka should have the same section.
         """
         defaults = asdict(type(section)())
         settings = {key: value for key, value in asdict(section).items() if value != defaults[key]}
         meaning = [contents, None if sparql is None else self._describe_sparql_context("\n".join(sparql))]
         secrets = [digest_file(settings[key]) for key in _SECRET_FILE_SETTINGS if key in settings]
         self.local[name] = _digest([settings, meaning, secrets])
-        if isinstance(section, HistoryConfig):  # each broker records its own
+        if not is_shared:
             return
         shared_settings = {key: value for key, value in settings.items() if key not in _LOCAL_SETTINGS}
         if isinstance(section, InputConfig | OutputConfig):
@@ -68,12 +78,32 @@ class SectionDigests:
 
     def _describe_sparql_context(self, text: str) -> object:
         sparql = self._sparql
-        used_prefixes = {
-            name: iri
-            for name, iri in sparql.prefixes.items()
-            if re.search(rf"(?<![A-Za-z]){re.escape(name)}:" if name else ":", text)
-        }
-        return [sparql.base_iri, sparql.union_default_graph, used_prefixes]
+        return [sparql.base_iri, sparql.union_default_graph, select_used_prefixes(sparql.prefixes, text)]
+
+
+@dataclass(frozen=True, slots=True)
+class SectionChanges:
+    """The enabled sections of two versions of the settings, by their full names such as `triggers.alarm`."""
+
+    added: list[str]
+    changed: list[str]
+    removed: list[str]
+    unchanged: frozenset[str]
+
+    @classmethod
+    def between(cls, old: Mapping[str, str], new: Mapping[str, str]) -> SectionChanges:
+        """Compare the local digests of the sections."""
+        unchanged = frozenset(name for name, digest in new.items() if old.get(name) == digest)
+        return cls(
+            added=[name for name in new if name not in old],
+            changed=[name for name in new if name in old and name not in unchanged],
+            removed=[name for name in old if name not in new],
+            unchanged=unchanged,
+        )
+
+    def affect(self, *sections: str) -> bool:
+        """Return whether anything is added, changed or removed under any of `sections`, such as `triggers`."""
+        return any(name.partition(".")[0] in sections for name in (*self.added, *self.changed, *self.removed))
 
 
 def digest_file(file: str) -> str:

@@ -1,126 +1,198 @@
-"""The part of a reload that runs on the core thread, so that each request sees either the old settings or the new.
-
-The steps are ordered so that a failure leaves everything as it was:
-
-1. Compute the change of the derived graphs, without writing it.
-2. Open and close the histories, which can be undone.
-3. Write the change of the derived graphs, as one update. After this step, the swap is *committed*.
-4. Replace the triggers and retention policies, which cannot fail.
-"""
+"""Putting settings in force: the one path of a start, a reload and a takeover. `broker/lifecycle.py` has its phases."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Callable, Collection
+from functools import partial
+from typing import Any
 
-from triplewire.broker.config import Config
-from triplewire.broker.errors import BrokerError, ConfigError, NotTheJournalWriter
+from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, ShuttingDown
+from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import CoreRequestOutcome
-from triplewire.broker.server.parts.derivers import DeriverChange
-from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.server.parts.part import Part, PartContext, Transition
+from triplewire.broker.server.parts.section_digests import SectionChanges
+from triplewire.broker.server.parts.table import PARTS
 
-from .changes import SectionChanges
 from .checking import CheckedSettings
-
-if TYPE_CHECKING:
-    from triplewire.broker.server.wiring import Broker
+from .report import ReloadReport
 
 log = logging.getLogger("triplewire.broker.settings")
 
+_HOW_TO_CONFIRM = "if that is intended, run `triplewire reload --yes`"
 
-async def swap_core_parts(broker: Broker, settings: CheckedSettings, changes: SectionChanges) -> None:
-    """Replace the rules, shapes, histories, triggers and retention policies that have changed.
 
-    Raises:
-        BrokerError, ConfigError: The swap has failed, and the old settings are still in force.
+class SettingsApplier:
+    """The owner of a broker's parts and of the settings that they have in force.
+
+    Only a reload can confirm a change. So unless the broker `can_reload`, its start counts as confirmed.
+
+    Attributes:
+        settings: The settings in force. Until the start has been applied, they have no sections.
     """
-    # Even unchanged settings need a swap if an earlier, refused reload has closed a history and failed to reopen it.
-    open_histories = {} if broker.histories is None else broker.histories.recorder.histories
-    are_histories_open = open_histories.keys() == settings.history_definitions.keys()
-    if are_histories_open and not changes.affect("inference", "validation", "history", "triggers", "retention"):
-        return
-    assert isinstance(broker.store, EmbeddedStore), "the settings exclude a remote store"
-    swap = _CoreSwap(broker, broker.store, settings, changes)
-    try:
-        await broker.scheduler.call_on_core(swap.run)
-    except BrokerError as error:
-        if not swap.is_committed:
-            raise
-        # The store reports a failed disk itself, and on Kafka the next writer recomputes the derived graphs.
-        log.warning("the new settings are in force, but their effect on the dataset is not confirmed: %s", error)
-    if swap.config_error is not None:
-        raise swap.config_error
 
+    def __init__(self, context: PartContext, *, can_reload: bool) -> None:
+        self.parts = tuple(part(context) for part in PARTS)
+        self.settings = CheckedSettings(context.config, {}, {}, {})
+        self._context = context
+        self._can_reload = can_reload
+        self._lock = asyncio.Lock()
+        self._attempt: _Attempt | None = None
+        self._is_stopping = False
+        self._held_by_part: dict[Part[Any], list[str]] = {}
+        self._listeners: list[Callable[[SectionChanges], None]] = []
 
-class _CoreSwap:
-    """One swap. `run` executes on the core thread, and the caller reads the public attributes afterwards."""
+    def add_listener(self, on_applied: Callable[[SectionChanges], None]) -> None:
+        """Call a function after each commit."""
+        self._listeners.append(on_applied)
 
-    def __init__(
-        self, broker: Broker, store: EmbeddedStore, settings: CheckedSettings, changes: SectionChanges
+    async def apply(
+        self,
+        reason: Reason,
+        settings: CheckedSettings | None = None,
+        report: ReloadReport | None = None,
+        *,
+        is_confirmed: bool = False,
     ) -> None:
-        self.is_committed = False
-        self.config_error: ConfigError | None = None  # the core thread passes on only a `BrokerError`
-        self._broker = broker
-        self._store = store
-        self._settings = settings
-        self._changes = changes
-        self._histories = broker.get_or_create_histories() if settings.history_definitions else broker.histories
+        """Take all parts through the phases. A cancellation ends the slow work, but never interrupts a commit.
 
-    def run(self) -> CoreRequestOutcome:
-        try:
-            outcome, are_graphs_stale = self._swap_histories_and_derivers()
-        except ConfigError as error:
-            self.config_error = error
-            return CoreRequestOutcome()
-        self.is_committed = True
-        return self._swap_automation(outcome, are_graphs_stale=are_graphs_stale)
+        Args:
+            reason: The occasion.
+            settings: The new settings, by default those in force.
+            report: Receives what has changed. It says whether this is a dry run, and may have deletions already.
+            is_confirmed: Whether the operator agrees to all confirmations.
 
-    def _swap_histories_and_derivers(self) -> tuple[CoreRequestOutcome, bool]:
-        """Replace the histories, rules and shapes, or undo everything and raise.
-
-        Returns:
-            The outcome of writing the derived graphs, and whether those graphs are stale. They are stale if this broker
-                is not the writer on Kafka, and so must recompute them when it takes over.
+        Raises:
+            BrokerError, ConfigError, OSError: The earlier settings are still in force.
         """
-        changes, settings = self._changes, self._settings
-        outcome, are_graphs_stale = CoreRequestOutcome(), False
-        with contextlib.ExitStack() as undo:
-            derivers = None
-            if changes.affect("inference", "validation"):
-                derivers = DeriverChange(self._store, settings, changes.unchanged)
-                undo.callback(derivers.discard)
-                derivers.prepare()
-            if self._histories is not None:
-                earlier = self._histories.get_definitions()
-                undo.callback(self._histories.switch_to, earlier)
-                kept = {name: each for name, each in earlier.items() if f"history.{name}" in changes.unchanged}
-                self._histories.switch_to(settings.history_definitions | kept)
-            if derivers is not None:
-                if not settings.config.follow.url:  # a leader's records include the derived graphs
-                    try:
-                        outcome = self._broker.core.execute_write(derivers.write)
-                    except NotTheJournalWriter:
-                        are_graphs_stale = True
-                derivers.commit()
-            undo.pop_all()
-        return outcome, are_graphs_stale
+        async with self._lock:
+            if self._is_stopping:
+                raise ShuttingDown("the broker is stopping")
+            settings = settings or self.settings
+            attempt = self._attempt = _Attempt()
+            is_confirmed |= not self._can_reload
+            changes = SectionChanges.between(self.settings.digests, settings.digests)
+            must_hold = reason is not Reason.RELOAD and not is_confirmed
+            transition = Transition(reason, settings.config, changes, must_hold, attempt.check_canceled)
+            report = report or ReloadReport()
+            task = asyncio.create_task(self._run_phases(settings, transition, report, is_confirmed=is_confirmed))
+            try:
+                await asyncio.shield(task)
+            except asyncio.CancelledError:
+                attempt.cancellation = ShuttingDown("the broker is stopping")
+                await asyncio.gather(task, return_exceptions=True)
+                raise
 
-    def _swap_automation(self, outcome: CoreRequestOutcome, *, are_graphs_stale: bool) -> CoreRequestOutcome:
-        broker, settings = self._broker, self._settings
-        if broker.automation is None:
-            has_queries = settings.shapes is not None and settings.shapes.queries
-            if not (settings.trigger_updates or settings.expiry_rules or has_queries):
-                return outcome
-            from triplewire.broker.automation.automation import Automation
+    async def _run_phases(
+        self, settings: CheckedSettings, transition: Transition, report: ReloadReport, *, is_confirmed: bool
+    ) -> None:
+        changes = {
+            part: change
+            for part in self.parts
+            if (change := await part.plan(settings.sections[type(part)], transition)) is not None
+        }
+        report.add_plan(transition.changes, changes.values())
+        if report.is_dry_run:
+            return
+        if report.deletions and not (is_confirmed or transition.must_hold):
+            raise ConfigError(f"{'; '.join(report.deletions)}; {_HOW_TO_CONFIRM}")
+        async with contextlib.AsyncExitStack() as stack:
+            for change in changes.values():
+                transition.check_canceled()
+                await stack.enter_async_context(change.prepared())
+            await self._commit(changes.values())
+            self.settings = settings
+            for part, change in changes.items():
+                self._held_by_part[part] = change.confirmations if transition.must_hold else []
+                change.adopt()
+            for listener in self._listeners:
+                listener(transition.changes)
+        report.warnings = [warning for change in changes.values() for warning in change.warnings]
+        for warning in report.warnings:
+            log.warning("%s", warning)
 
-            # A broker on Kafka always has an automation, so this broker is not on Kafka, and its role is fixed.
-            broker.automation = Automation(broker.core, self._store, Config())
-            broker.scheduler.replace_executor(broker.automation)
-            if broker.writer_role.is_writer:
-                broker.automation.start_term()
-        if are_graphs_stale:
-            broker.automation.mark_derived_graphs_stale()
-        return broker.automation.reconfigure(
-            settings.config, settings.trigger_updates, self._changes.unchanged, outcome
-        )
+    async def _commit(self, changes: Collection[Change]) -> None:
+        transaction = Transaction()
+        config_errors: list[ConfigError] = []  # the core thread passes on only a `BrokerError`
+
+        def commit_all() -> CoreRequestOutcome:
+            try:
+                with transaction.undo:
+                    for change in changes:
+                        change.commit(transaction)
+                    transaction.make_final()
+            except ConfigError as error:
+                config_errors.append(error)
+            return transaction.outcome
+
+        try:
+            await self._context.engine.scheduler.call_on_core(commit_all)
+            if config_errors:
+                raise config_errors[0]
+        except (BrokerError, ConfigError) as error:
+            if not transaction.is_final:
+                raise
+            # The store reports a failed disk itself, and on Kafka the next writer recomputes the derived graphs.
+            log.warning("the new settings are in force, but their effect on the dataset is not confirmed: %s", error)
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Let the parts work on their own while the block runs. On Kafka, they do so after each takeover."""
+        context = self._context
+        async with contextlib.AsyncExitStack() as stack:
+            if context.replication.cluster is None:
+                for part in self.parts:
+                    await stack.enter_async_context(part.running())
+            else:
+                role = context.replication.writer_role
+                await stack.enter_async_context(role.run_while_writer(context.supervisor, "the takeover", self._term))
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _term(self) -> AsyncIterator[None]:
+        """Take over as the writer. No one is there to see a refusal, so each part that fails is tried again."""
+        self._cancel_attempt(Overloaded("this broker is taking over as the writer; reload again"))
+        await self.apply(Reason.TAKEOVER)
+        async with contextlib.AsyncExitStack() as stack:
+            for part in self.parts:
+                name = f"running the {' and '.join(part.config_fields)}"
+                await stack.enter_async_context(self._context.supervisor.running(name, partial(_keep_running, part)))
+            yield
+
+    def stop_applying(self) -> None:
+        """End the slow work of a reload in progress, and refuse further ones."""
+        self._is_stopping = True
+        self._cancel_attempt(ShuttingDown("the broker is stopping"))
+
+    def _cancel_attempt(self, error: BrokerError) -> None:
+        if self._attempt is not None:
+            self._attempt.cancellation = error
+
+    def status(self) -> Status:
+        """Report the changes that wait for a confirmation."""
+        held = "; ".join(text for texts in self._held_by_part.values() for text in texts)
+        problem = f"not in force until confirmed: {held}; {_HOW_TO_CONFIRM}, or else correct the settings and reload"
+        return Status(problems={"settings": problem if held else ""})
+
+    def close(self) -> None:
+        """Close all parts, after the broker's last write."""
+        with contextlib.ExitStack() as stack:
+            for part in self.parts:
+                stack.callback(part.close)
+
+
+class _Attempt:
+    """The signal that ends the slow work of one call of `apply`."""
+
+    cancellation: BrokerError | None = None
+
+    def check_canceled(self) -> None:
+        if self.cancellation is not None:
+            raise self.cancellation
+
+
+async def _keep_running(part: Part[Any]) -> None:
+    async with part.running():
+        await asyncio.Event().wait()

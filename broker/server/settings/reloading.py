@@ -1,16 +1,9 @@
 """Reloading the settings of a running broker, for SIGHUP and for `triplewire reload`.
 
-Theory of operation. A reload either applies all reloadable sections or changes nothing. So it has three phases:
+A thread reads and checks the files, as the start does. A setting that only a restart can apply keeps its value, and is
+reported until then. The rest goes to the `SettingsApplier`, which applies either all of it or nothing.
 
-1. A thread reads and checks the files, with the function that the start uses. Sections are compared by their digests.
-   A setting that only a restart can apply keeps its value, and is reported until then.
-2. The checks that need the stored data run without changing that data. They open the state files of the connectors
-   and the files of the histories, and compute the results of new rules and shapes. The checks of histories, rules and
-   shapes are the first steps of the call in phase 3, so that no update comes between.
-3. One call on the core thread (`core_swap.py`) replaces histories, derivers, triggers and policies between two
-   requests. The connectors change around that call (`Connectors.reconfigure`), and are put back if it fails.
-
-Each reload runs in a task of its own, so that neither a client that disconnects nor a stop interrupts the last phase.
+Each reload runs in a task of its own, so that a client that disconnects does not cancel it.
 """
 
 from __future__ import annotations
@@ -19,25 +12,24 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.locations import locate_invalid_setting
 from triplewire.broker.config.problems import list_problems
 from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
+from triplewire.broker.lifecycle import Reason, Status
 from triplewire.broker.model import Query
 from triplewire.broker.server.access.credentials import ReloadableCredentials
+from triplewire.broker.server.parts.section_digests import SectionChanges
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .applying import swap_core_parts
-from .changes import SectionChanges, describe_expiries, list_differences, take_reloadable_sections
+from .applying import SettingsApplier
 from .checking import CheckedSettings, check_settings
+from .reloadable import list_differences, take_reloadable_sections
 from .report import ReloadReport
 from .source import SettingsSource, looks_cut_off
-
-if TYPE_CHECKING:
-    from triplewire.broker.server.wiring import Broker
 
 log = logging.getLogger("triplewire.broker.settings")
 
@@ -49,25 +41,27 @@ class SettingsReloader:
     to recognize later that an editor has saved only a part of the file.
     """
 
-    def __init__(self, broker: Broker, source: SettingsSource, credentials: ReloadableCredentials) -> None:
-        self._broker = broker
+    def __init__(self, applier: SettingsApplier, source: SettingsSource, credentials: ReloadableCredentials) -> None:
+        self._applier = applier
         self._source = source
         self._credentials = credentials
         self._file_contents = source.read_bytes()  # of the settings that are in force
-        self._stream_queries = _load_stream_queries(broker.config)
+        self._stream_queries = _load_stream_queries(applier.settings.config)
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
         self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
+        self._last_report: ReloadReport | None = None
         self._is_running = False
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Accept reloads while the block runs. At its end, wait for the reload that is in progress."""
+        """Accept reloads while the block runs. At its end, let a reload in progress give up or commit."""
         self._is_running = True
         try:
             yield
         finally:
             self._is_running = False
+            self._applier.stop_applying()
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def reload_soon(self) -> None:
@@ -94,6 +88,15 @@ class SettingsReloader:
         report = await asyncio.shield(self._start_task(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
         return report.to_json()
 
+    def status(self) -> Status:
+        """Return the result of the last reload, and why the settings in force are not those of the files."""
+        report = self._last_report
+        return (
+            Status()
+            if report is None
+            else Status({"last_reload": report.to_json()}, {"settings": report.describe_problem()})
+        )
+
     def _start_task(self, *, is_dry_run: bool, is_confirmed: bool) -> asyncio.Task[ReloadReport]:
         task = asyncio.create_task(self._reload_and_report(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
         self._tasks.add(task)
@@ -113,7 +116,7 @@ class SettingsReloader:
                 log.exception("the reload failed")
                 report.errors = [f"internal error: {error!r:.200}"]
             if not is_dry_run:
-                self._broker.status_reporter.last_reload = report
+                self._last_report = report
                 if not report.errors:
                     log.info("reloaded the settings: %s", report.describe_changes())
                 if problem := report.describe_problem():
@@ -121,36 +124,18 @@ class SettingsReloader:
             return report
 
     async def _reload(self, report: ReloadReport, *, is_confirmed: bool) -> None:
-        broker = self._broker
         self._check_is_running()
         if not report.is_dry_run:  # a mistake in the settings must not hold up a new certificate
             self._credentials.reload()
         settings, contents = await asyncio.to_thread(self._load_settings, report)
-        changes = SectionChanges.between(broker.settings, settings)
-        report.added, report.changed, report.removed = changes.added, changes.changed, changes.removed
-        change = broker.connectors.plan(settings.config, settings.message_converters, changes.unchanged)
-        report.resumed = change.resumed
-        report.deletions = [
-            *describe_expiries(broker.settings, settings, broker.has_history_file),
-            *change.confirmations,
-        ]
+        changes = SectionChanges.between(self._applier.settings.digests, settings.digests)
         is_cut_off = looks_cut_off(contents, self._file_contents, has_changed_section=bool(changes.changed))
         if is_cut_off and (changes.changed or changes.removed):
             report.deletions.append(f"{self._source.path} is empty or cut off, as while an editor saves it")
-        if report.is_dry_run:
-            return
-        if report.deletions and not is_confirmed:
-            raise ConfigError(f"{'; '.join(report.deletions)}; if that is intended, run `triplewire reload --yes`")
-        self._check_is_running()
-        async with change.prepared():
-            await self._commit(settings, changes, contents)
-        report.warnings = change.warnings
-
-    async def _commit(self, settings: CheckedSettings, changes: SectionChanges, contents: bytes) -> None:
         with locate_invalid_setting(self._source.path, self._source.overrides):
-            await swap_core_parts(self._broker, settings, changes)
-        self._broker.adopt_settings(settings)
-        self._file_contents = contents
+            await self._applier.apply(Reason.RELOAD, settings, report, is_confirmed=is_confirmed)
+        if not report.is_dry_run:
+            self._file_contents = contents
 
     def _check_is_running(self) -> None:
         if not self._is_running:
@@ -160,7 +145,7 @@ class SettingsReloader:
         """Return the settings that would be in force and the file's contents, and fill in `report.needs_restart`."""
         with locate_invalid_setting(self._source.path, self._source.overrides):
             loaded, contents = self._source.load_again()
-            config = take_reloadable_sections(self._broker.config, loaded)
+            config = take_reloadable_sections(self._applier.settings.config, loaded)
             report.needs_restart = list_differences(config, loaded)
             if report.needs_restart:
                 check_settings(loaded)  # the next start must succeed too

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import Any
+
+from triplewire.broker.lifecycle import Change
+from triplewire.broker.server.parts.section_digests import SectionChanges
 
 _MAX_PROBLEM_CHARS = 1000
 
@@ -17,9 +21,9 @@ class ReloadReport:
         added, changed, removed: The full names of sections, such as `triggers.alarm`.
         resumed: The unchanged outputs that start again, after their receivers had stopped them.
         needs_restart: The settings whose new values are not in force.
-        deletions: The changes that delete data, and therefore need a confirmation.
+        deletions: The changes that delete data or may store false data, and therefore need a confirmation.
         errors: The reasons for which the broker has refused the reload, and has changed nothing.
-        warnings: What has not worked, although the new settings are in force.
+        warnings: What looks wrong or has not worked, but is no reason to refuse.
     """
 
     time: str = field(default_factory=lambda: datetime.now(UTC).isoformat(timespec="seconds"))
@@ -32,6 +36,16 @@ class ReloadReport:
     errors: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     is_dry_run: bool = False
+
+    def add_plan(self, sections: SectionChanges, changes: Iterable[Change]) -> None:
+        """Enter what the parts intend to do."""
+        self.added = sections.added
+        self.changed = sections.changed
+        self.removed = sections.removed
+        for change in changes:
+            self.resumed += change.resumed
+            self.deletions += change.confirmations
+            self.warnings += change.warnings
 
     def to_json(self) -> dict[str, Any]:
         """Return the report as a JSON object, whose `result` is `applied`, `refused` or `checked`."""

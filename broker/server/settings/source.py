@@ -36,6 +36,11 @@ class SettingsSource:
             check_remainder=check_settings,
         )
 
+    def find_unrepeatable_file(self) -> Path | None:
+        """Return a file that cannot be read a second time, such as a pipe, if there is one."""
+        paths = filter(None, (self.path, self.engine_jpar, self.endpoint_jpar))
+        return next((path for path in paths if path.exists() and not path.is_file()), None)
+
     def read_bytes(self) -> bytes:
         """Return the contents of the settings file, or `b""` if there is no readable, regular file."""
         with contextlib.suppress(OSError):
@@ -49,9 +54,8 @@ class SettingsSource:
         Raises:
             ConfigError: The settings are invalid, or cannot be read a second time.
         """
-        for path in (self.path, self.engine_jpar, self.endpoint_jpar):
-            if path is not None and path.exists() and not path.is_file():
-                raise ConfigError(f"{path} is no regular file, so the broker cannot read it again")
+        if (path := self.find_unrepeatable_file()) is not None:
+            raise ConfigError(f"{path} is no regular file, so the broker cannot read it again")
         for _ in range(_MAX_READ_ATTEMPTS):
             contents = self.read_bytes()
             time.sleep(self._measure_wait_s())

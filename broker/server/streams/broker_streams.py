@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import Query
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
@@ -52,6 +54,7 @@ class BrokerEventStreams:
         *,
         origin_policy: OriginPolicy | None = None,
         deletion_clock: DeletionClock | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
         """Set up the event streams and their port. `writes` applies the updates that save events in the RDF store.
 
@@ -59,7 +62,9 @@ class BrokerEventStreams:
         """
         self._config = config
         self._authority = authority
-        self._hub = StreamHub(config, scheduler, writes, partial(list_query_graphs, config), deletion_clock)
+        self._hub = StreamHub(
+            config, scheduler, writes, partial(list_query_graphs, config), deletion_clock, supervisor=supervisor
+        )
         self._stream_port_server = EventStreamPort(
             config,
             self._hub.feeds_by_stream_name,
@@ -128,23 +133,17 @@ class BrokerEventStreams:
         """Return the origin of the stream port for a client that used `hostname` and `scheme`."""
         return self._stream_port_server.get_url_origin(hostname, scheme)
 
-    def health(self) -> dict[str, Any]:
-        """Return the counters of streams and consumers, for /health.
-
-        Those from worker processes may be a second old.
-        """
-        return self._hub.health() | self._stream_port_server.health()
-
-    def describe_first_stream_error(self) -> str:
-        """Describe the first stream that has a problem, or return "" if none has."""
-        return self._hub.describe_first_failing_stream()
+    def status(self) -> Status:
+        """Return the counters and problems of the streams, their port and the overlay node."""
+        status = Status(
+            {"streams": self._hub.health() | self._stream_port_server.health()},
+            {"streams": self._hub.describe_first_failing_stream()},
+        )
+        if self._overlay_node is not None:
+            relay = status.report["relay"] = self._overlay_node.relay_node.health()
+            status.problems["trackers"] = relay["tracker_trouble"]
+        return status
 
     def _get_health_for_relay_port(self) -> dict[str, Any]:
-        """Return the /health content for the port to which other relays connect: only streams and relaying."""
-        relay_health = self.relay_health()
-        is_healthy = not (self.describe_first_stream_error() or (relay_health and relay_health["tracker_trouble"]))
-        return {"status": "ok" if is_healthy else "degraded", "streams": self.health(), "relay": relay_health}
-
-    def relay_health(self) -> dict[str, Any] | None:
-        """Return the /health data of this broker's connections to relays, or None if it is not in a relay network."""
-        return self._overlay_node.relay_node.health() if self._overlay_node is not None else None
+        status = self.status()
+        return {"status": "degraded" if any(status.problems.values()) else "ok", **status.report}

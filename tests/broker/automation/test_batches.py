@@ -32,8 +32,8 @@ def test_counter_counts_every_event(amounts, per_update):
         for first in range(0, len(events), per_update):
             broker.update(f"INSERT DATA {{ {' '.join(events[first : first + per_update])} }}")
         assert broker.select("SELECT ?n { :d :count ?n }") == [str(sum(amounts))]
-        assert not broker.core.health_problems()["triggers"]
-        assert broker.core.health()["triggers"]["runs"] < 30
+        assert not broker.core.status().problems["triggers"]
+        assert broker.core.status().report["triggers"]["runs"] < 30
 
 
 @pytest.mark.parametrize("guard", GUARDS)
@@ -57,7 +57,7 @@ def test_one_of_two_requests_gets_the_free_seat():
 def test_independent_runs_are_written_together(guard, inference):
     with AutomatedBroker(triggers=triggers(alarm=ALARM % guard), inference=inference) as broker:
         broker.update(f"INSERT DATA {{ :Alarm rdfs:subClassOf :Event . {'[] :in [] ; :t 31 . ' * 300} }}")
-        health = broker.core.health()["triggers"]
+        health = broker.core.status().report["triggers"]
         assert (health["solutions"], health["runs"]) == (300, 3)
 
 
@@ -143,5 +143,5 @@ def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):
         with AutomatedBroker(triggers=settings, inference=INFERENCE if axioms else {}) as broker:
             broker.update(f"INSERT DATA {{ {' . '.join(triples + axioms)} }}")
             assert all(checks), (text, triples, axioms)
-            assert not broker.core.health()["triggers"]["failures"]
+            assert not broker.core.status().report["triggers"]["failures"]
     assert checks

@@ -39,7 +39,7 @@ def setup(request, tmp_path):
 
 
 def read_health(broker):
-    return broker.core.health()["retention"]["of"]["old"]
+    return broker.core.status().report["retention"]["of"]["old"]
 
 
 def take_over(broker):
@@ -196,10 +196,10 @@ def test_slow_scan_holds_up_no_update_and_is_reported():
             broker.update(f"INSERT DATA {{ [] :at {OLD} }}")
             broker.execute(ClockTick())
             assert not broker.quads
-            assert bool(broker.core.health_problems()["retention"]) == is_problem
+            assert bool(broker.core.status().problems["retention"]) == is_problem
             broker.now += 20 * SECOND
         scans.finish()
-        assert not broker.core.health_problems()["retention"]
+        assert not broker.core.status().problems["retention"]
 
 
 def test_failed_scan_is_reported_and_retried():
@@ -208,10 +208,10 @@ def test_failed_scan_is_reported_and_retried():
         broker.update(f"INSERT DATA {{ [] :at {time_literal(5000)} }}")
         with mock.patch.object(broker.store.dataset, "read_in_background", side_effect=StoreError("no process")):
             broker.advance(6000)
-        assert "no process" in broker.core.health_problems()["retention"]
+        assert "no process" in broker.core.status().problems["retention"]
         broker.advance(1)
         assert not broker.quads
-        assert not broker.core.health_problems()["retention"]
+        assert not broker.core.status().problems["retention"]
 
 
 def test_closing_during_a_scan_releases_the_directory(tmp_path):

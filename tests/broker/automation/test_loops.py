@@ -23,7 +23,7 @@ def shallow(update):
 
 
 def state(broker):
-    return broker.core.health()["triggers"]["of"]["t"]
+    return broker.core.status().report["triggers"]["of"]["t"]
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_loop_is_stopped_while_other_triggers_continue(update):
         broker.update("INSERT DATA { :a :n 0 }")
         broker.update("INSERT DATA { :a :aboveSince 1 }")
         assert 10 <= state(broker)["runs"] <= 14
-        assert "triggers.t.max_depth" in broker.core.health_problems()["triggers"]
+        assert "triggers.t.max_depth" in broker.core.status().problems["triggers"]
         assert broker.select(ALARMS) == ["a"]
         assert broker.core.next_clock_tick_at_ns is None
 
@@ -58,7 +58,7 @@ def test_stopped_trigger_runs_for_other_solutions_and_recovers_when_the_loop_is_
         assert state(broker)["stopped"]
         broker.update("DELETE WHERE { :a :n ?n }")
         assert not state(broker)["stopped"]
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
@@ -67,7 +67,7 @@ def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
     with AutomatedBroker(triggers=triggers(t=log, there=move % tuple("ABA"), back=move % tuple("BAB"))) as broker:
         broker.update("INSERT DATA { :a a :A }")
         assert not state(broker)["stopped"]
-        assert broker.core.health()["triggers"]["stopped"] == 1
+        assert broker.core.status().report["triggers"]["stopped"] == 1
 
 
 def test_error_names_the_triggers_of_the_loop_but_not_the_one_that_started_it():
@@ -125,7 +125,7 @@ def test_due_time_is_caught_up_however_many_steps_that_takes():
         assert broker.select(ALARMS) == ["a"] * 150
         broker.advance(60 * 120)
         assert broker.select(ALARMS) == ["a"] * 270 + ["b"] * 120
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 @pytest.mark.parametrize(("delay", "is_loop"), [("PT0.001S", True), ("PT0.05S", False)])
@@ -147,11 +147,11 @@ def test_trigger_that_retention_undoes_at_once_is_stopped(stuck_count):
         for _ in range(20):
             broker.advance(1)
         assert state(broker)["solutions"] <= 4 * stuck_count
-        assert "retention.old" in broker.core.health_problems()["triggers"]
+        assert "retention.old" in broker.core.status().problems["triggers"]
         broker.update(f"INSERT DATA {{ :b :aboveSince {time_literal(20)} }}")
         assert broker.select(ALARMS) == ["b"]
         broker.update("DELETE WHERE { ?s :aboveSince ?t }")
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 def test_summary_that_expires_before_its_observations_is_stopped():

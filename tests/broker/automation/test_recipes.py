@@ -41,7 +41,7 @@ def test_alarm_clears_and_is_raised_again(start):
         set_temperature(broker, 31)
         broker.advance(31 * 86_400)
         assert broker.select(counts) == ["1 0"]
-        assert not any(broker.core.health_problems().values())
+        assert not any(broker.core.status().problems.values())
 
 
 def test_counter_counts_each_event_once(start):

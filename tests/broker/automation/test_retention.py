@@ -81,7 +81,7 @@ def test_values_that_are_not_times_are_counted_and_kept():
     with AutomatedBroker(retention=retention()) as broker:
         broker.update('INSERT DATA { :o :at 5, :x, "2020-01-01T00:00:00Z", "2020-02-31T00:00:00Z"^^xsd:dateTime }')
         broker.advance(100)
-        assert len(broker.quads) == broker.core.health()["retention"]["invalid"] == 4
+        assert len(broker.quads) == broker.core.status().report["retention"]["invalid"] == 4
 
 
 def test_only_the_listed_graphs_expire():
@@ -110,14 +110,14 @@ def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
         subscription = broker.subscribe("SELECT * { ?o :at ?t }")
         with broker.failing_writes():
             broker.advance()
-        assert "old" in broker.core.health_problems()["retention"]
-        assert broker.core.health()["retention"]["lag_s"] == 0
+        assert "old" in broker.core.status().problems["retention"]
+        assert broker.core.status().report["retention"]["lag_s"] == 0
         broker.advance(1)
         assert not subscription.bag
         assert max(len(notification.delta.removed) for notification in subscription.notifications) <= 500
-        health = broker.core.health()["retention"]
+        health = broker.core.status().report["retention"]
         assert (health["expired"], health["watched"], health["lag_s"]) == (1500, 0, 0)
-        assert not broker.core.health_problems()["retention"]
+        assert not broker.core.status().problems["retention"]
 
 
 def test_retention_keeps_pace_with_clients_although_every_batch_is_slow(monkeypatch):
@@ -134,7 +134,7 @@ def test_writer_of_large_updates_waits_for_retention_even_without_any_tick():
         for second in range(7):
             broker.update(f"INSERT DATA {{ {f'[] :at {time_literal(second)} . ' * 1000} }}")
             assert len(broker.quads) <= 4 * 1000
-            assert broker.core.health()["retention"]["lag_s"] == 0
+            assert broker.core.status().report["retention"]["lag_s"] == 0
             broker.now += SECOND
 
 
@@ -144,10 +144,10 @@ def test_only_a_lasting_lag_is_a_problem():
         broker.now += 100 * SECOND
         for is_problem in (False, False, True):
             broker.execute(ClockTick())
-            assert bool(broker.core.health_problems()["retention"]) == is_problem
+            assert bool(broker.core.status().problems["retention"]) == is_problem
             broker.now += 20 * SECOND
         broker.advance()
-        assert not broker.core.health_problems()["retention"]
+        assert not broker.core.status().problems["retention"]
 
 
 def load(broker, triples):
@@ -159,7 +159,7 @@ def test_lag_counts_from_the_arrival_of_an_old_time():
         broker.advance(50)
         broker.update(f"INSERT DATA {{ :o :at {OLD} }}")
         broker.now += 7 * SECOND
-        assert broker.core.health()["retention"]["lag_s"] == 7
+        assert broker.core.status().report["retention"]["lag_s"] == 7
 
 
 def test_lag_counts_from_the_end_of_the_pause_for_a_load():
@@ -167,9 +167,9 @@ def test_lag_counts_from_the_end_of_the_pause_for_a_load():
         for number in range(5):
             load(broker, f":o{number} :at {OLD}")
             broker.advance(9)
-            assert broker.core.health()["retention"]["lag_s"] == 0
+            assert broker.core.status().report["retention"]["lag_s"] == 0
         broker.now += 4 * SECOND
-        assert broker.core.health()["retention"]["lag_s"] == 3
+        assert broker.core.status().report["retention"]["lag_s"] == 3
 
 
 def test_observation_expires_whole_although_a_load_sends_its_triples_apart():
@@ -182,7 +182,7 @@ def test_observation_expires_whole_although_a_load_sends_its_triples_apart():
         ):
             load(broker, triples)
             broker.advance(9)
-            assert not broker.core.health_problems()["retention"]
+            assert not broker.core.status().problems["retention"]
         assert len(broker.quads) == 12
         broker.advance(1)
         assert not broker.quads
@@ -202,7 +202,7 @@ def test_endless_load_pauses_retention_for_an_hour_at_a_time():
         for _ in range(900):
             load(broker, f"[] :at {OLD}")
             broker.advance(9)
-            sizes.append(broker.core.health()["retention"]["watched"])
+            sizes.append(broker.core.status().report["retention"]["watched"])
         assert sizes[398:401] == sizes[798:801] == [399, 0, 1]
 
 
@@ -210,7 +210,7 @@ def test_replaced_times_are_no_longer_watched():
     with AutomatedBroker(retention=retention()) as broker:
         for second in range(20):
             broker.update(f"DELETE WHERE {{ :o :at ?t }} ; INSERT DATA {{ :o :at {time_literal(second)} }}")
-        assert broker.core.health()["retention"]["watched"] == 1
+        assert broker.core.status().report["retention"]["watched"] == 1
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_repeated_failures_share_an_entry_that_stays_after_the_recovery():
         run, failure = list_runs(broker)
         assert (run["error"], run["added"]["count"]) == ("", 1)
         assert "the disk is full" in failure["error"]
-        assert failure["attempts"] == broker.core.health()["triggers"]["failures"] > 1
+        assert failure["attempts"] == broker.core.status().report["triggers"]["failures"] > 1
 
 
 def test_stop_of_a_loop_is_recorded():

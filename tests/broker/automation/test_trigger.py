@@ -66,7 +66,7 @@ def test_solution_that_remains_is_not_run_again_but_reported(caplog):
         set_value(broker, "b", 1)
         broker.advance(100)
         assert broker.select(ALARMS) == ["a", "b"]
-        assert broker.core.health()["triggers"]["of"]["log"]["remaining"] == 2
+        assert broker.core.status().report["triggers"]["of"]["log"]["remaining"] == 2
         assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
@@ -76,7 +76,7 @@ def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
         broker.update(f"INSERT DATA {{ {' '.join(f':s{number} :value 9 .' for number in range(400))} }}")
         set_value(broker, "a", 9)
         assert "a" in broker.select(ALARMS)
-        assert broker.core.health()["triggers"]["waiting"] == 300
+        assert broker.core.status().report["triggers"]["waiting"] == 300
         assert broker.advance() == 3
         assert len(broker.select(ALARMS)) == 401
 
@@ -85,11 +85,11 @@ def test_lasting_backlog_is_reported(monkeypatch):
     monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", -1)
     with AutomatedBroker(triggers=triggers(open=OPEN)) as broker:
         broker.update(f"INSERT DATA {{ {'[] :value 9 . ' * 400} }}")
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
         broker.now += 61 * SECOND
-        assert "open" in broker.core.health_problems()["triggers"]
+        assert "open" in broker.core.status().problems["triggers"]
         broker.advance()
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 @pytest.mark.parametrize("scheduler", [{"reader_isolation": "thread"}, READER_PROCESSES], ids=["core", "background"])
@@ -107,8 +107,8 @@ def test_last_changed_is_stored_once_for_each_change(scheduler):
             broker.finish_background_tasks()
             (changed_at,) = broker.select("SELECT ?t { :room :changed ?t }")
             assert changed_at.startswith(f"2027-01-15T08:0{number}:00")
-            assert broker.core.health()["triggers"]["solutions"] == number
-        assert not broker.core.health_problems()["triggers"]
+            assert broker.core.status().report["triggers"]["solutions"] == number
+        assert not broker.core.status().problems["triggers"]
 
 
 def test_failed_run_is_reported_and_retried():
@@ -116,10 +116,10 @@ def test_failed_run_is_reported_and_retried():
         broker.update(f"INSERT DATA {{ :a :since {time_literal(0)} }}")
         with broker.failing_writes():
             broker.advance(10)
-        assert "timeout" in broker.core.health_problems()["triggers"]
+        assert "timeout" in broker.core.status().problems["triggers"]
         broker.advance(1)
         assert broker.select(ALARMS) == ["a"]
-        assert not any(broker.core.health_problems().values())
+        assert not any(broker.core.status().problems.values())
 
 
 def test_solution_that_always_fails_does_not_block_the_others():
@@ -129,9 +129,9 @@ def test_solution_that_always_fails_does_not_block_the_others():
         broker.update("INSERT DATA { :copy :to :g, :i, :h . :i :class :C . :C rdfs:subClassOf :A, :B }")
         broker.advance(1)
         assert broker.select("SELECT ?g { GRAPH ?g { :a :b :c } }") == ["g", "h"]
-        assert broker.core.health_problems()["triggers"]
+        assert broker.core.status().problems["triggers"]
         broker.update("DELETE DATA { :copy :to :i }")
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 def test_failed_subscription_is_renewed_without_repeating_solutions():
@@ -139,7 +139,7 @@ def test_failed_subscription_is_renewed_without_repeating_solutions():
     with AutomatedBroker(triggers=triggers(log=log), limits={"result_rows": 2}) as broker:
         set_value(broker, "a", 1)
         broker.update("INSERT DATA { :b :value 1 . :c :value 1 }")
-        assert "limits.result_rows" in broker.core.health_problems()["triggers"]
+        assert "limits.result_rows" in broker.core.status().problems["triggers"]
         broker.update("DELETE DATA { :c :value 1 }")
         broker.advance(1)
         assert broker.select(ALARMS) == ["a", "b"]
@@ -174,4 +174,4 @@ def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
         while broker.advance(1) or broker.tasks:
             broker.finish_background_tasks()
         assert broker.select("SELECT ?s { ?s :open ?alarm }") == broker.select("SELECT ?s { ?s :value 9 }")
-        assert not broker.core.health()["triggers"]["failures"]
+        assert not broker.core.status().report["triggers"]["failures"]

@@ -11,7 +11,7 @@ from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 
 
 @pytest.mark.parametrize(("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)])

@@ -15,7 +15,7 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import CannotRunInline, RequestError
 from triplewire.broker.model import Query, SubscribeRequest, Update
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 
 REPLACE = "DELETE {{ :s :p ?o }} INSERT {{ :s :p {} }} WHERE {{ :s :p ?o }}"
 

@@ -17,7 +17,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, SubscribeRequest, Update
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 from triplewire.spu.analysis.analysis import analyze_query
 
 UPDATES_PER_SEED = 150

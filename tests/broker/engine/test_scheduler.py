@@ -25,7 +25,7 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 
 
 async def test_requests_are_executed_and_delivered_in_arrival_order(running):

@@ -248,9 +248,9 @@ def test_repeated_record_is_applied_once_and_undoing_ends_with_its_period(tmp_pa
         apply_edit(file, "first", EditKind.DELETE, DELETE_ALL)
         assert apply_edit(file, "second", EditKind.DELETE, DELETE_ALL)["deleted"] == 1
         assert isinstance(apply_edit(file, "undo", EditKind.UNDO, '{"edit": "second"}', UNDO_DAYS + 1), NotFound)
-        assert file.count_key_columns() == 1
+        assert file.has_keys()
         file.forget_old_edits(1)
-        assert file.count_key_columns() is None
+        assert not file.has_keys()
 
 
 def test_undoing_a_deletion_keeps_a_value_that_was_corrected_since(tmp_path):
@@ -269,4 +269,4 @@ def test_edit_is_ignored_by_a_history_with_other_graphs_or_columns(tmp_path):
         file.require_reconciliation(frozenset({"urn:private"}))
         assert isinstance(apply_edit(file, "a", EditKind.BACKFILL, ONE_POINT, graphs=frozenset({""})), Forbidden)
         assert isinstance(apply_edit(file, "b", EditKind.BACKFILL, ONE_POINT, key_column_count=2), Conflict)
-        assert file.count_key_columns() is None
+        assert not file.has_keys()

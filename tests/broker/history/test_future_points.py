@@ -20,6 +20,7 @@ DAY, YEAR = 86_400, 365 * 86_400
 @pytest.fixture
 def file(tmp_path):
     with closing(HistoryFile(tmp_path / "values.sqlite", lambda: NOW)) as file:
+        file.adopt_columns(1, has_time=False)
         yield file
 
 

@@ -79,6 +79,7 @@ def test_deferred_points_are_not_written(tmp_path):
 def test_deletion_by_age_keeps_the_value_that_still_held(tmp_path):
     values = {"<urn:constant>": [1, 2], "<urn:changed>": [1, 2, None, 4], "<urn:removed>": [1, NO_VALUE]}
     with closing(HistoryFile(tmp_path / "a.sqlite", lambda: 10)) as file:
+        file.adopt_columns(1, has_time=False)
         for key, numbers in values.items():
             points = [(key, time, n if n is NO_VALUE else (2, n, None)) for time, n in enumerate(numbers) if n]
             file.append([Change(1, points)], Position(1, 1))

@@ -37,6 +37,7 @@ AT = f':at "{TIME}"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
 def test_newest_point_always_has_the_value_of_one_of_the_rows(tmp_path, seed):
     rng, rows = random.Random(seed), []
     with closing(HistoryFile(tmp_path / "a.sqlite", lambda: 10**9)) as file:
+        file.adopt_columns(1, has_time=False)
         for step in range(1, 150):
             removed = [rows.pop(rng.randrange(len(rows))) for _ in range(rng.randint(0, min(2, len(rows))))]
             added = [rng.randrange(4) for _ in range(rng.choice([0, 0, 1, 1, 2]) if step > 1 else 1)]

@@ -26,14 +26,11 @@ from support.value_histories import (
 )
 from support.waiting import wait_until
 
-from triplewire.broker import config
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.history.change import Change
-from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.writer import HistoryWriter
-from triplewire.spu.analysis.analysis import analyze_query
 
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue
 
@@ -157,8 +154,6 @@ def test_writer_backs_off_while_a_long_read_prevents_the_truncation_of_the_log(t
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr("triplewire.broker.history.writer.time", clock)
     monkeypatch.setattr("triplewire.broker.history.file.MAX_WAL_BYTES", 0)
-    overrides = [f"store.data={tmp_path}", *(argument.removeprefix("--set=") for argument in VALUES)]
-    definition = HistoryDefinition("values", config.load(environment={}, overrides=overrides), analyze_query)
     path = tmp_path / "values.sqlite"
 
     def record_points(writer):
@@ -171,7 +166,7 @@ def test_writer_backs_off_while_a_long_read_prevents_the_truncation_of_the_log(t
         file.append([], Position(0, 0))
         reader.execute("BEGIN")
         reader.execute("SELECT * FROM state").fetchall()
-        with closing(HistoryWriter(definition, file, DeletionClock())) as writer:
+        with closing(HistoryWriter("values", file, DeletionClock())) as writer:
             record_points(writer)
             assert file.outcomes == [False]
             clock.monotonic = lambda: 3600.0

@@ -85,7 +85,7 @@ def draw_update(rng, broker):
 
 
 def check_health(broker):
-    health = broker.store.health()["inference"]
+    health = broker.store.reasoner.health()
     assert health["triples"] == sum(is_derived_graph(quad.graph_name) for quad in broker.quads)
     return health
 
@@ -227,11 +227,11 @@ def test_trigger_and_retention_work_with_inferred_triples():
         broker.update("INSERT DATA { GRAPH :g1 { :a a :C ; :seen '2999-01-01T00:00:00Z'^^xsd:dateTime } }")
         broker.advance()
         assert broker.select(TYPES) == ["g1 a C", "g1 a D", "g1 a Flagged"]
-        assert broker.core.health()["retention"]["watched"] == 1
+        assert broker.core.status().report["retention"]["watched"] == 1
         broker.update("INSERT DATA { GRAPH :g2 { :b a :C ; :seen '2000-01-01T00:00:00Z'^^xsd:dateTime } }")
         broker.advance(1)
         assert broker.select("SELECT ?p { GRAPH ?g { :b ?p ?o } }") == []
-        assert not any(broker.core.health_problems().values())
+        assert not any(broker.core.status().problems.values())
 
 
 def test_retention_comes_to_rest_if_an_expired_time_follows_from_the_default_graph():

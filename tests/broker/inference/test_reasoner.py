@@ -57,7 +57,7 @@ def test_template_with_a_graph_variable_leaves_out_the_graph_of_inferred_triples
             broker.update(update)
         broker.advance()
         assert broker.select("SELECT ?g ?s { GRAPH ?g { ?s :checked true } }") == ["g b"]
-        assert not any(broker.core.health_problems().values())
+        assert not any(broker.core.status().problems.values())
 
 
 @pytest.mark.parametrize("update", ["CREATE GRAPH %s", "INSERT DATA { GRAPH %s { :a :b :c } }"])
@@ -98,7 +98,7 @@ def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart
     with AutomatedBroker(inference=RULES, **settings) as broker:
         broker.update(f"INSERT DATA {{ :house :hasPart {', '.join(f':n{number}' for number in range(2500))} }}")
         broker.update("INSERT DATA { :hasPart rdfs:subPropertyOf [ owl:inverseOf :partOf ] }")
-        assert broker.store.health()["inference"]["background"] == 1
+        assert broker.store.reasoner.health()["background"] == 1
         broker.update("DELETE DATA { :house :hasPart :n0 }")
         assert len(broker.select(parts)) == 2499
     with AutomatedBroker(inference=RULES | {"max_triples": 1}, **settings) as broker:
@@ -120,7 +120,7 @@ def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, mo
             asserted = set(filter(broker.store.view_asserted_quads().__contains__, broker.quads))
             assert len(asserted) == count
             assert broker.quads == compute_naive_closure(asserted)
-        assert broker.store.health()["inference"]["background"] == fork_count
+        assert broker.store.reasoner.health()["background"] == fork_count
 
 
 def test_short_update_with_many_consequences_leaves_the_event_loop():
@@ -146,7 +146,7 @@ def test_update_that_exceeds_a_limit_is_refused_whole_and_names_the_rule(setting
         with pytest.raises(error, match=r"rdfs-plus, line \d+"):
             broker.update(SCHEMA)
         assert len(broker.quads) == 3000
-        assert broker.store.health()["inference"]["refused"] == 1
+        assert broker.store.reasoner.health()["refused"] == 1
 
 
 def test_start_that_would_infer_too_much_fails_and_changes_nothing(tmp_path):

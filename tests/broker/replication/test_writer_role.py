@@ -6,6 +6,7 @@ import contextlib
 import pytest
 
 from triplewire.broker.replication.writer_role import ElectedWriterRole, WriterRole
+from triplewire.broker.runtime.supervisor import Supervisor
 
 
 class RecordingService:
@@ -28,13 +29,13 @@ class RecordingService:
 @pytest.mark.parametrize("is_writer", [True, False])
 async def test_fixed_role_runs_service_only_at_the_writer(is_writer):
     service = RecordingService()
-    async with WriterRole(is_writer=is_writer).run_while_writer(service):
+    async with WriterRole(is_writer=is_writer).run_while_writer(Supervisor(), "the service", service):
         assert service.events.qsize() == is_writer
 
 
 async def test_service_restarts_after_a_failure_and_in_each_term():
     role, service = ElectedWriterRole(), RecordingService(failures=1)
-    async with role.run_while_writer(service):
+    async with role.run_while_writer(Supervisor(), "the service", service):
         await asyncio.sleep(0)
         assert service.failures == 1
         role.start_term()

@@ -10,6 +10,7 @@ import pytest
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.clock import ClockJumpDetector
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.server.app import run_periodic_tasks
 from triplewire.broker.telemetry.health import HEALTH_COMPONENTS, HealthMonitor
@@ -39,7 +40,7 @@ class FlakyStore:
 
 async def test_periodic_store_sync_keeps_running_after_errors_and_logs_each_once(caplog):
     store, health_checked = FlakyStore(), asyncio.Event()
-    async with run_periodic_tasks(store, 0.02, health_checked.set):
+    async with run_periodic_tasks(Supervisor(), store, 0.02, health_checked.set):
         assert await asyncio.to_thread(store.synced.wait, 30)
         await asyncio.wait_for(health_checked.wait(), 30)
     assert len(caplog.records) == 4

@@ -12,7 +12,7 @@ from pyoxigraph import NamedNode, Quad
 from triplewire.broker.config import Config
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, Update
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 
 HUNDRED_ROWS_QUERY = f"SELECT ?x {{ VALUES ?x {{ {' '.join(map(str, range(100)))} }} }}"
 

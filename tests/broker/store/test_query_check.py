@@ -10,7 +10,7 @@ from support.stores import embedded
 from triplewire.broker.config import Config
 from triplewire.broker.errors import EvaluationTooSlow, RequestError
 from triplewire.broker.model import Query
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 
 ENDLESS_PRODUCT = " ".join(f"values ?v{number} {{ {' '.join(map(str, range(100)))} }}" for number in range(6))
 

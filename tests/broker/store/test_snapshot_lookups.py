@@ -12,7 +12,7 @@ import pytest
 
 from triplewire.broker.config import load
 from triplewire.broker.model import Update
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.stores import open_store
 from triplewire.broker.store import snapshot_lookups
 
 NODES = ["<urn:a>", "<urn:b>", "_:c"]

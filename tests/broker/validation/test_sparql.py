@@ -56,7 +56,7 @@ class Broker(ValidatingBroker):
 
     @property
     def problem(self):
-        return self.core.health_problems()["validation"]
+        return self.core.status().problems["validation"]
 
 
 def test_results_are_written_before_the_update_is_answered(tmp_path):
@@ -365,7 +365,10 @@ def test_failed_query_is_reported_and_retried(tmp_path):
         broker.change(f"INSERT DATA {{ {HOT_SENSOR} }}")
         broker.change("INSERT DATA { :s :temperature 31, 32, 33 }")
         assert ":Shape" in broker.problem
-        assert (len(broker.read_values(FAILURE)), len(broker.core.describe_constraints()["queries_failed"])) == (1, 1)
+        assert (len(broker.read_values(FAILURE)), len(broker.core.status().report["validation"]["queries_failed"])) == (
+            1,
+            1,
+        )
         broker.change("DELETE DATA { :s :temperature 30, 32, 33 }")
         broker.advance(60)
         assert (broker.problem, broker.read_values(FAILURE)) == ("", [])
@@ -375,7 +378,10 @@ def test_failed_query_is_reported_and_retried(tmp_path):
 def test_report_is_pending_while_a_background_evaluation_is_outstanding(tmp_path):
     with Broker(tmp_path, HOT_SHAPE, scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
-        assert (len(broker.core.describe_constraints()["queries_background"]), broker.read_values(PENDING)) == (1, [])
+        assert (len(broker.core.status().report["validation"]["queries_background"]), broker.read_values(PENDING)) == (
+            1,
+            [],
+        )
         broker.send(f"INSERT DATA {{ {HOT_SENSOR} }}")
         assert (broker.health["results"], broker.read_values(PENDING)) == (0, [Literal(True)])
         broker.settle()
@@ -404,4 +410,4 @@ def test_trigger_reacts_to_a_result_and_a_loop_through_the_report_is_stopped(tmp
         assert (broker.select("SELECT ?t { :s :temperature ?t }"), broker.conforms()) == (["24"], True)
     with Broker(tmp_path, HOT_SHAPE, triggers=triggers(heat=update.replace("STEP", "1"))) as broker:
         broker.change(f"INSERT DATA {{ {HOT_SENSOR} }}")
-        assert broker.core.health()["triggers"]["stopped"] == 1
+        assert broker.core.status().report["triggers"]["stopped"] == 1

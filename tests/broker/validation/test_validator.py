@@ -192,11 +192,11 @@ def test_refused_trigger_is_a_problem_until_it_can_run_and_does_not_block_other_
         broker.update("INSERT DATA { :lost :reading 1 . :placed :reading 1 ; :in :hall . :hall a :Room }")
         broker.advance(60)
         assert broker.select("SELECT ?s { ?s a :Sensor }") == ["placed"]
-        assert f"{EX}lost" in broker.core.health_problems()["triggers"]
+        assert f"{EX}lost" in broker.core.status().problems["triggers"]
         broker.update("INSERT DATA { :lost :in :hall }")
         broker.advance(60)
         assert broker.select("SELECT ?s { ?s a :Sensor }") == ["lost", "placed"]
-        assert not broker.core.health_problems()["triggers"]
+        assert not broker.core.status().problems["triggers"]
 
 
 def test_trigger_can_correct_the_violations_in_the_report(tmp_path):

@@ -17,7 +17,8 @@ from uvicorn.server import ServerState
 
 from triplewire.broker.config import Config, SchedulerConfig
 from triplewire.broker.server.access.access_control import AccessControl
-from triplewire.broker.server.app import open_store
+from triplewire.broker.server.routes import create_router
+from triplewire.broker.server.stores import open_store
 from triplewire.broker.server.wiring import Broker
 from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
@@ -82,7 +83,7 @@ async def serve_empty_broker(*, has_fast_path: bool):
     config = Config(scheduler=SchedulerConfig(reader_isolation="thread"))
     store = open_store(config)
     broker = Broker(config, store, AccessControl())
-    router, asgi_paths = broker.create_router(), []
+    router, asgi_paths = create_router(broker), []
 
     async def application(scope, receive, send):
         asgi_paths.append(scope["path"])

@@ -206,9 +206,8 @@ async def test_invalid_stream_setting_fails_startup(hub_of):
         hub_of(a=StreamConfig(kind="relay", url="nonsense"))
 
 
-async def test_task_that_fills_a_derived_stream_is_restarted_after_an_error_without_losing_events(hub_of, monkeypatch):
+async def test_task_that_fills_a_derived_stream_is_restarted_after_an_error_without_losing_events(hub_of):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
-    monkeypatch.setattr("triplewire.gates.stream.hub._FAILED_TASK_RESTART_DELAY_S", 0.01)
     source = hub._streams_by_name["copy"].event_source
     passes, failing = source._event_filter.accepts_event, [True]
 

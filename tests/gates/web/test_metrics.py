@@ -18,6 +18,7 @@ from support.subscriber import Subscriber
 from support.waiting import wait_until
 
 from triplewire.broker.journal.feed import load_snapshot
+from triplewire.broker.server.parts.table import PART_METRICS
 from triplewire.gates.web.metrics import _BROKER_METRIC_DEFINITIONS
 
 
@@ -127,12 +128,12 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
     for page in pages:
         assert_naming_conventions(page)
     tested_elsewhere = ("relay.", "certificate.")  # in test_relay.py and test_credentials.py of tests/broker/server
-    definitions = _BROKER_METRIC_DEFINITIONS
+    definitions = (*_BROKER_METRIC_DEFINITIONS, *PART_METRICS)
     assert {f"triplewire_{name}" for path, name, _ in definitions if not path.startswith(tested_elsewhere)} <= exported
 
 
 def test_metrics_use_base_units_and_have_descriptions():
-    for _, name, description in _BROKER_METRIC_DEFINITIONS:
+    for _, name, description in (*_BROKER_METRIC_DEFINITIONS, *PART_METRICS):
         assert not name.removesuffix("_total").endswith(("_s", "_ms"))
         assert description
 
@@ -246,4 +247,4 @@ def test_every_total_in_health_is_a_metric(persistent_broker):
         if isinstance(value, int | float)
     }
     assert {"inputs.lost", "outputs.set_aside", "triggers.remaining"} <= totals
-    assert not totals - {path for path, _, _ in _BROKER_METRIC_DEFINITIONS}
+    assert not totals - {path for path, _, _ in (*_BROKER_METRIC_DEFINITIONS, *PART_METRICS)}

@@ -7,6 +7,7 @@ import logging
 
 import pytest
 
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.web import monitor
 from triplewire.gates.web.monitor import RecentErrors
 
@@ -55,7 +56,7 @@ async def test_alert_evaluation_is_retried_after_an_os_error(monkeypatch, caplog
         loop.call_soon_threadsafe(attempts.release)
         raise OSError(24, "Too many open files")
 
-    async with monitor.OperationsMonitor(metrics).running(), asyncio.timeout(30):
+    async with monitor.OperationsMonitor(metrics).running(Supervisor()), asyncio.timeout(30):
         for _ in range(2):
             await attempts.acquire()
     assert "Too many open files" in caplog.text

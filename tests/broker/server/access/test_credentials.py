@@ -21,7 +21,7 @@ DAY = 86_400
 
 
 def list_problems(credentials):
-    return {part for part, reason in credentials.health_problems().items() if reason}
+    return {part for part, reason in credentials.status().problems.items() if reason}
 
 
 @pytest.mark.parametrize(("server_days", "authority_days"), [(31, 365), (29, 365), (-1, 365), (90, 29), (90, -1)])
@@ -31,7 +31,7 @@ def test_first_expiry_in_the_chain_counts(tmp_path, server_days, authority_days)
     authority.certificate.write_bytes(authority.certificate.read_bytes() + authority.ca.read_bytes())
     tls = ServerCertificate(TlsConfig(certificate=str(authority.certificate), key=str(authority.key)))
     credentials, days = ReloadableCredentials(tls, lambda: True), min(server_days, authority_days)
-    assert round(credentials.health()["certificate"]["remaining_s"] / DAY) == days
+    assert round(credentials.status().report["certificate"]["remaining_s"] / DAY) == days
     assert list_problems(credentials) == ({"certificate"} if days < 30 else set())
 
 

@@ -332,3 +332,36 @@ async def test_signal_is_not_dropped_behind_dry_runs(tmp_path):
         server.reload()
         assert [report["added"] for report in await dry_runs] == [["triggers.mark"]] * 2
         assert not (await reloader.reload(is_dry_run=True))["added"]
+
+
+def test_no_total_falls_when_sections_are_replaced_or_removed(reloadable, data, shapes):
+    def read_totals():
+        lines = (line.split() for line in HTTP.get(f"{broker.http}/metrics").text.splitlines())
+        return {line[0]: float(line[1]) for line in lines if line[0].endswith("_total")}
+
+    def build_sections(version):
+        return {
+            "triggers": {"mark": MARK | {"max_depth": 10 + version}},
+            "retention": {f"old{version}": {"time_property": ":at", "max_age": "P1D"}},
+            "history": {
+                f"observations{version}": OBSERVATIONS,
+                "values": VALUES | {"query": VALUES["query"] + " " * version},
+            },
+            "inference": RULES | {"max_triples": 100 + version},
+            "validation": shapes | {"refuse": True, "max_results": 100 + version},
+        }
+
+    broker = reloadable(*data, **build_sections(0))
+    set_value(broker, "a", 1)
+    observe(broker, ("a", LONG_AGO, 1))
+    assert HTTP.post(f"{broker.http}/update", data={"update": "INSERT DATA { :b a :Sensor }"}).is_client_error
+    counts = {"trigger_runs": 1, "retention_subjects": 1, "history_points": 2, "validation_refused": 1}
+    expected = {f"triplewire_{name}_total": count for name, count in counts.items()}
+    wait_until(lambda: expected.items() <= read_totals().items())
+    before = read_totals()
+    broker.reload(**build_sections(1))
+    broker.reload()
+    broker.reload("--yes", **build_sections(2))
+    after = read_totals()
+    assert [name for name in before if after[name] < before[name]] == []
+    assert expected.items() <= after.items()

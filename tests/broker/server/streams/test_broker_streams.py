@@ -37,14 +37,14 @@ async def test_stream_port_lists_streams_and_accepts_events_until_it_is_closed(m
             headers={"Content-Type": "application/json"},
         )
         assert response.status_code == 200
-        health = streams.health()
+        health = streams.status().report["streams"]
         assert (health["count"], health["taken"], health["consumers"], health["shed"]) == (1, 1, 0, 0)
         assert health["of"]["events"]["kept"] == 1
         assert (health["workers"], health["replaced"], health["selections"]) == (0, 0, 0)
     async with httpx.AsyncClient(timeout=60) as client:
         with pytest.raises(httpx.ConnectError):
             await client.get(f"http://{address}/streams")
-    assert streams.health()["count"] == 0
+    assert streams.status().report["streams"]["count"] == 0
 
 
 async def test_invalid_stream_setting_raises_config_error_at_startup(make_streams):

@@ -1,0 +1,158 @@
+"""Preparing a history for a new definition while the dataset keeps changing.
+
+Theory of operation. The slow work runs in a thread, on the dataset as it was at a known record. The core thread only
+adds what happens after that record:
+
+1. Between two writes, the preparation is created. From then on, the core passes each record through the new
+   definition's dataflow, and the changes wait in a spool.
+2. A thread replays the earlier records that the file lacks (`catch_up.py`).
+3. If the file must be reconciled, a reader process evaluates the whole query on a snapshot (`row_scan.py`).
+4. Between two writes, the history is switched. All that has been collected enters the history's queue as one `Backlog`,
+   which brings the scanned rows up to that moment.
+
+An open history keeps recording with its earlier definition until step 4. So each record meets exactly one definition,
+and a refused reload leaves no trace. Where nothing would have to be undone, as in a new file, the thread writes its
+results before step 4, so that they do not hold up the queue.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from functools import partial
+
+from triplewire.broker.errors import Overloaded
+from triplewire.broker.model import QuadDelta, Row
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.evaluator import PointInTimeDatasetView
+
+from .backlog import Backlog, LiveRecord
+from .catch_up import CatchUp, RecordSource
+from .change import Change
+from .definition import HistoryDefinition
+from .edits import Edit
+from .file import HistoryFile
+from .points import Position
+from .row_scan import scan_snapshot
+from .spool import Spool
+from .tracker import PointTracker
+from .views import LaterWrites, PresentView
+
+
+class Preparation:
+    """The work for one history. Create it on the core thread. Its steps run one after another.
+
+    Attributes:
+        tracker: The dataflow that follows the dataset, and that the history takes over.
+    """
+
+    def __init__(
+        self, definition: HistoryDefinition, file: HistoryFile, store: EmbeddedStore, source: RecordSource
+    ) -> None:
+        self.definition = definition
+        self.file = file
+        self.tracker = PointTracker(definition)
+        self._store = store
+        self._source = source
+        self._position = Position(store.dataset.last_sequence_number, source.last_record_time_ms)
+        self._backlog = self._create_backlog()
+        self._later_writes = LaterWrites()
+        self._catch_up = CatchUp(self._backlog, file, store, source, self._later_writes)
+        self._live_records: Spool[LiveRecord] = Spool()
+        self._snapshot: PointInTimeDatasetView | None = None
+        self._failure = ""
+
+    def _create_backlog(self) -> Backlog:
+        return Backlog(self.definition, self._position, self._source.find_present_ms(self._position))
+
+    def _advance_backlog(self) -> None:
+        """Let the backlog end with the latest record. The dataset must not change during the call."""
+        self._raise_if_failed()
+        self._backlog.end = self._position
+        self._backlog.end_time_ms = self._source.find_present_ms(self._position)
+        if (period := self._backlog.missing_period) is not None:  # it lasts until the reconciliation
+            end_us = max(period.end_us or 0, (self._position.time_ms + 1) * 1000)
+            self._backlog.missing_period = period._replace(end_us=end_us)
+
+    def _raise_if_failed(self) -> None:
+        if self._failure:
+            raise Overloaded(f"history.{self.definition.name} could not be prepared, so try again: {self._failure}")
+
+    # --- on the core thread -------------------------------------------------------------------------------------
+
+    def follow_record(self, delta: QuadDelta, edit: Edit | None, position: Position) -> None:
+        """Take a record that has just been applied to the dataset. This never raises."""
+        if self._failure:
+            return
+        self._position = position
+        try:
+            self._later_writes.add(self.tracker.select_relevant_quads(delta))
+            if edit is not None:
+                if edit.history == self.definition.name:
+                    self._live_records.add(LiveRecord(Change(position.time_ms, edit=edit, position=position), []))
+            elif (rows := self.tracker.find_changed_rows(delta, PresentView(self._store))) is not None:
+                change = self.tracker.build_change(rows, delta, position.time_ms)
+                change.position = position
+                self._live_records.add(LiveRecord(change, self.tracker.convert_removed_rows(rows)))
+        except Exception as error:  # noqa: BLE001 - the update is written, and must not appear to have failed
+            self.fail(f"the changed rows of an update are unknown: {error}")
+
+    def fail(self, reason: str) -> None:
+        """Give up, because the dataset has changed in a way that the preparation cannot follow."""
+        self._failure = reason
+
+    def take_snapshot(self, check_canceled: Callable[[], None]) -> None:
+        """Reserve a reader process for `scan_rows`, which otherwise holds the store's lock."""
+        with self._store.store_lock:
+            self._advance_backlog()
+            self._snapshot = self._store.take_snapshot(check_canceled)
+
+    def finish(self) -> Backlog:
+        """Return all that the file lacks up to the latest record. Raise `Overloaded` if that is unknown."""
+        self._advance_backlog()
+        self._backlog.live_records = self._live_records
+        self.tracker.add_counts(self._catch_up.tracker)
+        return self._backlog
+
+    # --- in a thread --------------------------------------------------------------------------------------------
+
+    def replay_records(self, check_canceled: Callable[[], None], *, is_open: bool) -> bool:
+        """Compute the changes of the earlier records, and return whether the file must also be reconciled."""
+        with contextlib.closing(self._later_writes):
+            return self._catch_up.run(check_canceled, is_open=is_open)
+
+    def scan_rows(self, check_canceled: Callable[[], None]) -> None:
+        """Evaluate the whole query, for the reconciliation."""
+
+        def scan(take_rows: Callable[[list[Row]], object]) -> None:
+            take_unless_canceled = partial(_call_unless_canceled, check_canceled, take_rows)
+            if self._snapshot is not None:
+                scan_snapshot(self._snapshot, self.definition.query, take_unless_canceled)
+                return
+            with self._store.store_lock:
+                self._advance_backlog()
+                self._store.scan_query(self.definition.query, take_unless_canceled)
+
+        rows = self._catch_up.tracker.scan_present_rows(scan, replaces_points=self._catch_up.replaces_points)
+        rows.sequence = self._backlog.end.sequence
+        self._backlog.present_rows = rows
+        self.release_snapshot()
+
+    def write_early(self, check_canceled: Callable[[], None]) -> None:
+        """Write the results so far into the file, which no history may have open."""
+        self._raise_if_failed()
+        self._backlog.write_to(self.file, check_canceled)
+        self._backlog = self._create_backlog()
+
+    def release_snapshot(self) -> None:
+        """Give back the reader process, if there is one."""
+        if self._snapshot is not None:
+            self._snapshot.close()
+            self._snapshot = None
+
+
+def _call_unless_canceled(
+    check_canceled: Callable[[], None], take_rows: Callable[[list[Row]], object], rows: list[Row]
+) -> None:
+    check_canceled()
+    take_rows(rows)

@@ -1,0 +1,52 @@
+"""The lines that a broker prints when it is ready."""
+
+from __future__ import annotations
+
+import re
+
+from triplewire.broker.config import Config
+from triplewire.gates.origins import describe_exposure_to_web_pages
+
+from .ports import ListeningAddresses
+
+_MAX_STREAMS_IN_BANNER = 8
+_URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
+
+
+def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
+    """Return the lines to print at the start: one for each URL, one for the location of the data, then `ready`."""
+    paths = config.paths
+    http = addresses.http
+    lines = [
+        f"page       http://{http}/",
+        f"sparql     http://{http}{paths.sparql}   ({paths.query}, {paths.update}, {paths.graph_store})",
+        f"subscribe  ws://{addresses.websocket}{paths.subscribe}   (events at http://{http}{paths.subscribe})",
+    ]
+    if addresses.https:
+        lines.append(f"tls        https://{addresses.https}/ and wss://{addresses.wss}{paths.subscribe}")
+    names = [name for name, stream in config.streams.items() if stream.kind != "none"]
+    if len(names) > _MAX_STREAMS_IN_BANNER:
+        names[_MAX_STREAMS_IN_BANNER:] = [f"and {len(names) - _MAX_STREAMS_IN_BANNER} more"]
+    tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
+    lines.append(f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})")
+    if addresses.links:
+        lines.append(f"links      {addresses.links}   (trackers: {', '.join(config.relay.trackers)})")
+    lines.append(f"data       {_describe_data_location(config)}")
+    if not config.security.enabled:
+        url_option = "" if http.endswith(":8000") else f" --url http://{http}"
+        lines.append(f"try        triplewire subscribe{url_option} 'SELECT * {{ ?s ?p ?o }}'")
+    if warning := describe_exposure_to_web_pages(config):
+        lines.append(f"warning    {warning}")
+    return [*lines, "ready"]
+
+
+def _describe_data_location(config: Config) -> str:
+    if config.store.query_endpoint:
+        return f"at {_URL_CREDENTIALS_PATTERN.sub('//', config.store.query_endpoint)}"
+    if config.follow.url:
+        return f"at {config.follow.url}, which this broker follows"
+    if config.journal.kafka:
+        return f"in the topic {config.journal.topic} at {config.journal.kafka}, shared with other brokers"
+    if config.store.data:
+        return f"in the directory {config.store.data}" + (", queried on disk" if config.store.engine == "disk" else "")
+    return "in memory only, and lost when the broker stops (use --data DIR to persist it)"

@@ -1,0 +1,49 @@
+"""What every gate that accepts writes needs besides its own work."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from triplewire.broker.config import TracingConfig
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.replication.last_record import LastRecordGate
+from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.gates.http.router import HttpPathHandler, TracedGate
+
+if TYPE_CHECKING:
+    from triplewire.broker.telemetry.trace_export import Tracer
+
+
+class GateWrappers:
+    """The owner of a broker's tracer. `store` is None for a remote one."""
+
+    def __init__(self, config: TracingConfig, store: EmbeddedStore | None) -> None:
+        self._tracer = _create_tracer(config)
+        self._store = store
+
+    def wrap_write_gate(self, gate: HttpPathHandler) -> HttpPathHandler:
+        """Add tracing to a gate that accepts writes, and with a journal what other brokers need to forward them."""
+        if self._store is not None and self._store.last_sequence_number is not None:
+            gate = LastRecordGate(gate, self._store.dataset)
+        return self.add_tracing(gate)
+
+    def add_tracing(self, gate: HttpPathHandler) -> HttpPathHandler:
+        """Trace the requests of a gate, if tracing is on."""
+        return gate if self._tracer is None else TracedGate(gate, self._tracer)
+
+    async def close(self) -> None:
+        """Export the remaining traces."""
+        if self._tracer is not None:
+            await asyncio.to_thread(self._tracer.close)
+
+
+def _create_tracer(config: TracingConfig) -> Tracer | None:
+    if not config.endpoint:
+        return None
+    try:
+        from triplewire.broker.telemetry.trace_export import Tracer
+    except ModuleNotFoundError as error:
+        raise ConfigError(describe_missing_extra("tracing.endpoint", "tracing")) from error
+    return Tracer(config)

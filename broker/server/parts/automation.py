@@ -1,0 +1,195 @@
+"""The part for triggers and retention, which also runs the SPARQL constraints of the shapes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
+from triplewire.broker.model import ClockTick
+from triplewire.broker.sparql.prologue import Prologue
+
+from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
+from .part import Part, PartContext, Transition
+from .section_digests import SectionDigests
+
+if TYPE_CHECKING:
+    from fastapi import APIRouter
+
+    from triplewire.broker.automation.automation import Automation
+    from triplewire.broker.automation.expiry_rule import ExpiryRule
+    from triplewire.broker.automation.trigger_update import TriggerUpdate
+
+_AGES_KEY = "retention"
+_METRICS = (
+    ("triggers.runs", "trigger_runs_total", "Updates applied by triggers"),
+    ("triggers.solutions", "trigger_solutions_total", "Solutions for which triggers have run"),
+    ("triggers.waiting", "trigger_solutions_waiting", "Solutions for which triggers have yet to run"),
+    ("triggers.remaining", "trigger_solutions_remaining", "Solutions that still hold after their run"),
+    ("triggers.failures", "trigger_failures_total", "Failed updates and subscriptions of triggers"),
+    ("triggers.stopped", "triggers_stopped", "Triggers that were stopped because they did not settle"),
+    ("retention.watched", "retention_times", "Stored times that retention watches"),
+    ("retention.invalid", "retention_invalid_times", "Values of time properties that are not times"),
+    ("retention.expired", "retention_subjects_total", "Subjects deleted by retention"),
+    ("retention.quads", "retention_quads_total", "Quads deleted by retention"),
+    ("retention.failures", "retention_failures_total", "Failed batches of retention"),
+    ("retention.lag_s", "retention_lag_seconds", "Time by which the oldest subject is overdue"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class AutomationSections:
+    """The enabled triggers and retention policies, by name."""
+
+    trigger_updates: dict[str, TriggerUpdate] = field(default_factory=dict)
+    expiry_rules: dict[str, ExpiryRule] = field(default_factory=dict)
+
+
+class AutomationPart(Part[AutomationSections]):
+    """The `Automation` of a broker, which wraps the core from the first moment at which it has work."""
+
+    config_fields = components = ("triggers", "retention")
+    metrics = _METRICS
+
+    def __init__(self, context: PartContext) -> None:
+        super().__init__(context)
+        self._automation: Automation | None = None
+        self._rules_in_force: dict[str, ExpiryRule] = {}
+        self._ages: ConfirmedAges = AgesInFile(context.config.store.data)
+
+    @staticmethod
+    def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> AutomationSections:
+        """Build the updates of the triggers, and the rules of the policies."""
+        sections = AutomationSections()
+        for name, trigger in config.triggers.items():
+            if trigger.is_enabled:
+                from triplewire.broker.automation.trigger_update import load_trigger_update
+
+                with problems.collect():
+                    update = sections.trigger_updates[name] = load_trigger_update(name, trigger, config)
+                    contents = [update.text, update.query.default_graphs, update.query.named_graphs]
+                    digests.add(f"triggers.{name}", trigger, contents, sparql=[update.text])
+        for name, policy in config.retention.items():
+            if policy.is_enabled:
+                from triplewire.broker.automation.expiry_rule import ExpiryRule
+
+                prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
+                with problems.collect():
+                    sections.expiry_rules[name] = ExpiryRule(f"retention.{name}", policy, prologue)
+                    digests.add(f"retention.{name}", policy, sparql=[policy.time_property, *policy.graphs])
+        return sections
+
+    async def plan(self, sections: AutomationSections, transition: Transition) -> Change | None:
+        """Find the policies that delete more than the operator has confirmed."""
+        if self.context.engine.embedded_store is None:
+            return None
+        if transition.reason is Reason.START and (cluster := self.context.replication.cluster) is not None:
+            self._ages = AgesInKafka(cluster.shared_state)
+        confirmed = self._ages.get(_AGES_KEY)
+        unconfirmed_names = self._list_unconfirmed(sections.expiry_rules, confirmed, transition.reason)
+        held_names = unconfirmed_names if transition.must_hold else []
+        rules = {name: rule for name, rule in sections.expiry_rules.items() if name not in held_names}
+        ages = [rule.describe_reach() for rule in rules.values()]
+        if held_names:  # the operator can go back to the earlier settings without a confirmation
+            ages += [age for age in confirmed or () if age not in ages]
+        change = _AutomationChange(
+            partial(self._commit, AutomationSections(sections.trigger_updates, rules), transition),
+            partial(self._finish, ages, transition.reason),
+        )
+        for name in unconfirmed_names:
+            policy = transition.config.retention[name]
+            change.confirmations.append(
+                f"retention.{name} deletes each subject whose {policy.time_property} is older than {policy.max_age}"
+            )
+        return change
+
+    def _list_unconfirmed(self, rules: dict[str, ExpiryRule], confirmed: list[Any] | None, reason: Reason) -> list[str]:
+        if self.context.config.follow.url:  # a follower ignores retention
+            return []
+        is_empty = not self.context.engine.require_embedded_store().dataset.deleted_quad_tracker.current_quad_count
+        if reason is not Reason.RELOAD and (confirmed is None or is_empty):
+            return []
+        reaches = [*(confirmed or ()), *(rule.describe_reach() for rule in self._rules_in_force.values())]
+        return [name for name, rule in rules.items() if not any(map(rule.is_within, reaches))]
+
+    def _commit(self, sections: AutomationSections, transition: Transition, transaction: Transaction) -> None:
+        changes, is_on_kafka = transition.changes, self.context.replication.cluster is not None
+        transaction.make_final()
+        if self._automation is None:
+            validator = self.context.engine.require_embedded_store().validator
+            has_queries = validator is not None and validator.has_queries
+            # On Kafka, each new writer checks the derived graphs.
+            if not (sections.trigger_updates or sections.expiry_rules or has_queries or is_on_kafka):
+                return
+            self._automation = self._create_automation()
+        if is_on_kafka and changes.affect("inference", "validation") and transaction.outcome.update_result is None:
+            self._automation.mark_derived_graphs_stale()  # this broker is not the writer, so it has not written them
+        self._rules_in_force = sections.expiry_rules
+        transaction.outcome = self._automation.reconfigure(
+            transition.config, sections.trigger_updates, sections.expiry_rules, changes.unchanged, transaction.outcome
+        )
+
+    def _create_automation(self) -> Automation:
+        from triplewire.broker.automation.automation import Automation
+
+        engine, replication = self.context.engine, self.context.replication
+        automation = Automation(engine.core, engine.require_embedded_store())
+        engine.replace_executor(automation)
+        if replication.follower is None:  # a broker on its own has one term, which never ends
+            automation.start_term()
+        return automation
+
+    async def _finish(self, ages: list[Any], reason: Reason) -> list[str]:
+        if not self.context.replication.writer_role.is_writer:
+            return []
+        if reason is Reason.START and self._automation is not None:  # retention's first batch precedes any client
+            await self.context.engine.scheduler.submit(ClockTick())
+        return await self._ages.save({_AGES_KEY: ages})
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """On Kafka, run the triggers and retention for one term."""
+        if self.context.replication.cluster is None:
+            yield
+            return
+        assert self._automation is not None
+        self._automation.start_term()
+        try:
+            await self.context.engine.scheduler.submit(ClockTick())
+            yield
+        finally:
+            self._automation.end_term()
+
+    def status(self) -> Status:
+        """Return the counters and problems of the triggers, the policies and the SPARQL constraints."""
+        return Status() if self._automation is None else self._automation.status()
+
+    def create_admin_routes(self) -> list[APIRouter]:
+        """Create /triggers."""
+        from triplewire.gates.web.app import create_trigger_routes
+
+        return [
+            create_trigger_routes(lambda rights: self._automation.describe_triggers(rights) if self._automation else [])
+        ]
+
+
+class _AutomationChange(Change):
+    """A change that needs no preparation. `finish` runs after the commit, and returns warnings."""
+
+    def __init__(self, commit: Callable[[Transaction], None], finish: Callable[[], Awaitable[list[str]]]) -> None:
+        super().__init__()
+        self._commit = commit
+        self._finish = finish
+
+    @contextlib.asynccontextmanager
+    async def prepared(self) -> AsyncIterator[None]:
+        yield
+        self.warnings += await self._finish()
+
+    def commit(self, transaction: Transaction) -> None:
+        self._commit(transaction)

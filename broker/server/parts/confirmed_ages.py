@@ -1,0 +1,92 @@
+"""The maximum ages to which the operator has agreed, so that a restart does not confirm what a reload would refuse."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from pathlib import Path
+from typing import Any, Protocol
+
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.runtime.files import write_atomically
+from triplewire.broker.shared_state import SharedState
+
+log = logging.getLogger("triplewire.broker.settings")
+
+AGES_FILE_NAME = "ages.json"
+_NAMESPACE = "ages"
+
+
+class ConfirmedAges(Protocol):
+    """For each key, such as `history.rooms`, a list of JSON values that describe confirmed deletions."""
+
+    def get(self, key: str) -> list[Any] | None:
+        """Return a key's list, or None if nothing is known, as after an upgrade. A damaged entry confirms nothing."""
+
+    async def save(self, entries: dict[str, list[Any]]) -> list[str]:
+        """Replace some entries. Return a warning if that fails."""
+
+
+class AgesInFile:
+    """The `ConfirmedAges` in a directory. If its name is empty, the data does not outlast the broker either."""
+
+    def __init__(self, directory: str) -> None:
+        self._path = Path(directory, AGES_FILE_NAME) if directory else None
+
+    def get(self, key: str) -> list[Any] | None:
+        """Implement `ConfirmedAges`."""
+        entries = self._read()
+        return [] if entries is None else entries.get(key)
+
+    async def save(self, entries: dict[str, list[Any]]) -> list[str]:
+        """Implement `ConfirmedAges`."""
+        stored = self._read() or {}
+        if self._path is not None and stored | entries != stored:
+            try:
+                await asyncio.to_thread(write_atomically, self._path, json.dumps(stored | entries).encode())
+            except OSError as error:
+                return [f"cannot write {self._path}, so a start may ask for a confirmation again: {error.strerror}"]
+        return []
+
+    def _read(self) -> dict[str, list[Any]] | None:
+        try:
+            return {} if self._path is None else decode_ages(self._path.read_bytes())
+        except FileNotFoundError:
+            return {}
+        except (OSError, ValueError) as error:
+            log.warning("ignoring %s: %s", self._path, error)
+            return None
+
+
+class AgesInKafka:
+    """The `ConfirmedAges` of all brokers on Kafka. Create it once the replica is loaded. Only the writer may save."""
+
+    def __init__(self, state: SharedState) -> None:
+        self._state = state
+        self._texts: dict[str, str | None] = {}
+        state.watch(_NAMESPACE, self._texts.update)
+
+    def get(self, key: str) -> list[Any] | None:
+        """Implement `ConfirmedAges`."""
+        text = self._texts.get(key)
+        return None if text is None else list(json.loads(text))
+
+    async def save(self, entries: dict[str, list[Any]]) -> list[str]:
+        """Implement `ConfirmedAges`."""
+        if changes := {key: json.dumps(value) for key, value in entries.items() if value != self.get(key)}:
+            try:
+                session = self._state.open_session(_NAMESPACE)
+                session.put(changes)
+                await session.flush()
+            except BrokerError as error:
+                return [f"cannot share the maximum ages, so the next writer may ask for a confirmation: {error}"]
+        return []
+
+
+def decode_ages(data: bytes) -> dict[str, list[Any]]:
+    """Parse the file. Raise `ValueError` if it is damaged."""
+    entries = json.loads(data)
+    if not isinstance(entries, dict) or not all(isinstance(value, list) for value in entries.values()):
+        raise ValueError("expected an object of lists")
+    return entries

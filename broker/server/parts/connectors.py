@@ -1,0 +1,158 @@
+"""The part for inputs and outputs."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import astuple
+from typing import TYPE_CHECKING
+
+from triplewire.broker.config import Config, InputConfig, OutputConfig
+from triplewire.broker.config.connectors import INPUTS_URL_PATH
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.lifecycle import Change, Reason, Status
+from triplewire.broker.replication import forwarded_posts
+from triplewire.broker.rights import Scope
+from triplewire.gates.connectors import gate, post_gate
+from triplewire.gates.connectors.connectors import Connectors
+from triplewire.gates.connectors.names import CONNECTORS_URL_PATH, list_configured_connectors
+from triplewire.gates.connectors.transports.loading import check_sink, check_source
+from triplewire.gates.http.router import Router
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
+
+from .configured_queries import check_configured_query
+from .part import Part, PartContext, Transition
+from .section_digests import SectionDigests
+
+if TYPE_CHECKING:
+    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+
+_METRICS = (
+    ("outputs.sent", "output_messages_total", "Messages delivered by outputs"),
+    ("outputs.waiting", "output_messages_waiting", "Messages that outputs have not yet delivered"),
+    ("outputs.waiting_bytes", "output_waiting_bytes", "Size of the messages that outputs have not yet delivered"),
+    ("outputs.set_aside", "output_messages_set_aside_total", "Messages that outputs set aside as undeliverable"),
+    ("inputs.taken", "input_messages_total", "Messages processed by inputs"),
+    ("inputs.refused", "input_messages_refused_total", "Input messages that could not become an update"),
+    ("inputs.set_aside", "input_messages_set_aside", "Refused messages that inputs keep for a retry"),
+    ("inputs.unchanged", "input_messages_unchanged_total", "Input messages whose update changed nothing"),
+    ("inputs.skipped", "input_skipped_total", "Elements without a value and retained messages that inputs skipped"),
+    ("inputs.lost", "input_messages_lost_total", "MQTT messages with QoS 0 dropped because too many were waiting"),
+    ("inputs.waiting", "input_messages_waiting", "Messages that inputs have yet to process"),
+    ("inputs.lag_s", "input_lag_seconds", "Time for which the oldest message of any input has been waiting"),
+    ("inputs.silence_s", "input_silence_seconds", "Longest time for which an input has received no message"),
+)
+
+
+class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
+    """The `Connectors` of a broker, with their checks and routes."""
+
+    config_fields = components = ("inputs", "outputs")
+    metrics = _METRICS
+
+    def __init__(self, context: PartContext) -> None:
+        super().__init__(context)
+        config, replication = context.config, context.replication
+        leader = None
+        if config.follow.url:
+            from triplewire.gates.connectors.leader_connectors import LeaderConnectors
+
+            leader = LeaderConnectors(config, replication.leader_auth)
+        shared_state = None if replication.cluster is None else replication.cluster.shared_state
+        self._connectors = Connectors(
+            config,
+            context.engine.scheduler,
+            replication.write_executor,
+            shared_state,
+            leader,
+            supervisor=context.supervisor,
+        )
+
+    @staticmethod
+    def check(
+        config: Config, problems: ProblemCollector, digests: SectionDigests
+    ) -> dict[str, MessageToUpdateConverter]:
+        """Check all connectors, and return the converter of each input."""
+        converters = {}
+        for (_, name), connector in list_configured_connectors(config).items():
+            if isinstance(connector, OutputConfig):
+                with problems.collect():
+                    _check_output(config, problems, digests, name, connector)
+                continue
+            with problems.collect():
+                converters[name] = _load_input(config, digests, name, connector)
+            with problems.collect():
+                check_source(f"inputs.{name}", connector)
+        return converters
+
+    async def plan(self, sections: dict[str, MessageToUpdateConverter], transition: Transition) -> Change | None:
+        """Plan the change. Even with the same settings, a reload resumes the outputs that have stopped."""
+        if transition.reason is Reason.TAKEOVER:
+            return None
+        return self._connectors.plan(transition.config, sections, transition.changes.unchanged)
+
+    def running(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return the context in which the connectors run."""
+        return self._connectors.running()
+
+    def status(self) -> Status:
+        """Return the counters and problems of the connectors."""
+        return self._connectors.status()
+
+    def add_routes(self, router: Router) -> None:
+        """Add /connectors, /inputs, and the route for the posts that other brokers forward."""
+        config, replication, wrappers = self.context.config, self.context.replication, self.context.gate_wrappers
+        admin_gate = gate.ConnectorsGate(self._connectors)
+        router.add_route(CONNECTORS_URL_PATH, admin_gate, gate.METHODS, Scope.ADMIN, with_subpaths=True)
+        writer = None if replication.cluster is None else replication.cluster.replica.write_router
+        post_router = forwarded_posts.PostRouter(self._connectors, replication.leader_forwarder, writer)
+        if config.store.data or config.journal.kafka:
+            path = f"{config.paths.journal}{forwarded_posts.SUBPATH}"
+            router.add_route(path, wrappers.wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
+        if INPUTS_URL_PATH in astuple(config.paths):  # the operator has given it another use
+            return
+        input_gate = post_gate.PostGate(self._connectors, post_router.deliver)
+        router.add_route(
+            INPUTS_URL_PATH,
+            wrappers.add_tracing(input_gate),
+            post_gate.METHODS,
+            Scope.UPDATE,
+            with_subpaths=True,
+            authenticate=input_gate.authenticate,
+        )
+
+
+def _check_output(
+    config: Config, problems: ProblemCollector, digests: SectionDigests, name: str, output: OutputConfig
+) -> None:
+    from triplewire.gates.connectors.outputs.query_variables import QueryVariables
+
+    path = f"outputs.{name}"
+    query = load_configured_query(path, output)
+    digests.add(path, output, [query.sparql, query.default_graphs, query.named_graphs], sparql=[query.sparql])
+    with problems.collect():
+        check_configured_query(path, query, output, config)
+    variables = QueryVariables(query.sparql)
+    if output.key:
+        with problems.collect():
+            variables.check_selected(path, {output.key: "key"})
+    check_sink(path, output, variables)
+
+
+def _load_input(config: Config, digests: SectionDigests, name: str, input_: InputConfig) -> MessageToUpdateConverter:
+    from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+
+    path = f"inputs.{name}"
+    contents = _describe_jsap_update(path, input_, config) if input_.jsap else None
+    converter = MessageToUpdateConverter(path, input_, config)
+    digests.add(path, input_, contents, sparql=[input_.update, *input_.types.values(), str(contents)])
+    return converter
+
+
+def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> list[object]:
+    """Return all that an input takes from its JSAP file, as a value for JSON."""
+    from triplewire.gates.connectors.conversion.configured_update import load_configured_update
+
+    profile, update_id = load_configured_update(path, input_, config)
+    entry = profile.updates[update_id]
+    variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
+    return [entry.sparql, variables, dict(profile.namespaces), entry.graphs.update_dataset(profile.graphs)]

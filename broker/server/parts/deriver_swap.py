@@ -1,0 +1,166 @@
+"""Replacing the reasoner and the validator, which maintain a store's derived graphs."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Container, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from triplewire.broker.config import Config
+from triplewire.broker.derived_graphs import DerivedKind
+from triplewire.broker.errors import InvalidSetting, RequestTooLarge
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.protocol import BeforeWriteCallback, Reasoner, Validator, ignore_before_write
+from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
+
+if TYPE_CHECKING:
+    from triplewire.broker.inference.reasoner import RuleReasoner
+    from triplewire.broker.inference.rules import Rule
+    from triplewire.broker.validation.reader import LoadedShapes
+
+# For each kind, the setting that turns it on, and what to correct if it exceeds a limit.
+_SETTINGS_AND_CULPRITS = {
+    DerivedKind.INFERRED: ("inference.rules", "the rule"),
+    DerivedKind.REPORT: ("validation.shapes", "the shapes"),
+}
+
+
+@dataclass(slots=True)
+class DeriverSections:
+    """The rules and the shapes, or None for a feature that is off."""
+
+    rules: list[Rule] | None = None
+    shapes: LoadedShapes | None = None
+
+
+def start_derivers(store: EmbeddedStore, config: Config, sections: DeriverSections) -> None:
+    """Give a store without subscriptions its derivers, and make the stored derived graphs agree with them.
+
+    Raises:
+        InvalidSetting: The results of the rules exceed a limit.
+    """
+    swap = DeriverSwap(store, config, sections, ())
+    swap.compute(is_start=True)
+    # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
+    if not (config.follow.url or config.journal.kafka):
+        with store.store_lock:
+            swap.write(ignore_before_write)
+    swap.install()
+
+
+def evaluate_shape_queries(store: EmbeddedStore) -> None:
+    """Add the results of SPARQL constraints and targets to the reports of a store that no broker is serving."""
+    assert store.validator is not None
+    with store.store_lock:
+        write = partial(store.write_derived_graphs, before_write=ignore_before_write)
+        store.validator.evaluate_queries_once(store.evaluate, write)
+
+
+class DeriverSwap:
+    """The replacement of a store's rules or shapes, on the core thread.
+
+    Call `compute`, then `write` if this broker writes its own derived graphs, and `install`. After an error, call
+    `discard`. The store must not change in between.
+    """
+
+    def __init__(
+        self, store: EmbeddedStore, config: Config, sections: DeriverSections, unchanged_sections: Container[str]
+    ) -> None:
+        self._store = store
+        self._is_follower = bool(config.follow.url)
+        self._is_on_kafka = bool(config.journal.kafka)
+        self._reasoner = (
+            store.reasoner if "inference" in unchanged_sections else _create_reasoner(store, config, sections)
+        )
+        self._validator = (
+            store.validator if "validation" in unchanged_sections else _create_validator(store, config, sections)
+        )
+        self._delta = QuadDelta(frozenset(), frozenset())
+        self._pause = None if store.query_evaluator is None else store.query_evaluator.release_store_lock_briefly
+        self._is_written = False
+
+    def compute(self, *, is_start: bool = False) -> None:
+        """Compute the change of the inferred triples and of the reports. Raise `InvalidSetting` at a limit.
+
+        A start trusts the stamp of the inference, and omits the results beyond their limit, so that no data can
+        prevent it. On Kafka it still applies the rules, so that the broker fails now, and not at a takeover.
+        """
+        store = self._store
+        with store.store_lock:
+            if not self._is_follower:
+                with _explain_limit(DerivedKind.INFERRED):
+                    self._delta = self._compute_inferred_triples(is_start=is_start)
+            if self._is_follower or (is_start and self._is_on_kafka):
+                if self._validator is not None:
+                    self._validator.count_stored_results()
+            elif self._validator is None:
+                reports = DerivedKind.REPORT.list_graphs(store.dataset.store).values()
+                self._delta = add_graph_drops(store.dataset.store, self._delta, reports, self._pause)
+            else:
+                with _explain_limit(DerivedKind.REPORT):
+                    self._delta = self._validator.revalidate(self._delta, may_omit=is_start)
+
+    def _compute_inferred_triples(self, *, is_start: bool) -> QuadDelta:
+        if self._reasoner is None:
+            return compute_removal_delta(self._store.dataset.store, DerivedKind.INFERRED, self._pause)
+        if self._reasoner is self._store.reasoner:  # it must forget what it has computed for a refused update
+            return self._reasoner.add_consequences(self._delta)
+        return self._delta if is_start and self._reasoner.resume_from_stamp() else self._reasoner.recompute()
+
+    def write(self, before_write: BeforeWriteCallback) -> None:
+        """Write the computed change as one update. After a `BrokerError`, the dataset is as it was."""
+        if self._store.reasoner is not None and self._store.reasoner is not self._reasoner:
+            self._store.reasoner.remove_stamp()
+        self._store.write_derived_graphs(self._delta, before_write)
+        self._is_written = True
+
+    def install(self) -> None:
+        """Apply the new rules and shapes to all further updates."""
+        store = self._store
+        if self._is_written and self._reasoner is not None and self._reasoner is not store.reasoner:
+            self._reasoner.write_stamp()
+        for old, new in ((store.reasoner, self._reasoner), (store.validator, self._validator)):
+            if old is not None and old is not new:
+                old.detach()
+        _install_derivers(store, self._reasoner, self._validator)
+
+    def discard(self) -> None:
+        """Give up the new rules and shapes."""
+        for old, new in ((self._store.reasoner, self._reasoner), (self._store.validator, self._validator)):
+            if new is not None and new is not old:
+                new.detach()
+
+
+def _create_reasoner(store: EmbeddedStore, config: Config, sections: DeriverSections) -> RuleReasoner | None:
+    if sections.rules is None or config.follow.url:
+        return None
+    from triplewire.broker.inference.reasoner import RuleReasoner
+
+    return RuleReasoner(sections.rules, store.dataset, config, store.query_evaluator)
+
+
+def _create_validator(store: EmbeddedStore, config: Config, sections: DeriverSections) -> Validator | None:
+    if sections.shapes is None:
+        return None
+    from triplewire.broker.validation.validator import ShapeValidator
+
+    return ShapeValidator(store.dataset, config, store.query_evaluator, sections.shapes)
+
+
+def _install_derivers(store: EmbeddedStore, reasoner: Reasoner | None, validator: Validator | None) -> None:
+    store.reasoner = reasoner
+    store.validator = validator
+    derivers = {DerivedKind.INFERRED: reasoner, DerivedKind.REPORT: validator}
+    store.derivers = {kind: deriver for kind, deriver in derivers.items() if deriver is not None}
+
+
+@contextlib.contextmanager
+def _explain_limit(kind: DerivedKind) -> Iterator[None]:
+    try:
+        yield
+    except RequestTooLarge as error:
+        setting, culprit = _SETTINGS_AND_CULPRITS[kind]
+        raise InvalidSetting(setting, f"{error}; correct {culprit}, or raise the limit") from error

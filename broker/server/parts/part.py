@@ -1,0 +1,118 @@
+"""The interface of a part, and what a part gets from the broker. `broker/lifecycle.py` explains the phases."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.lifecycle import Change, Reason, Status
+from triplewire.broker.runtime.supervisor import Supervisor
+from triplewire.broker.server.access.access_control import AccessControl
+from triplewire.broker.server.engine import Engine
+from triplewire.broker.server.gate_wrappers import GateWrappers
+from triplewire.broker.server.replication import Replication
+from triplewire.gates.http.router import Router
+
+from .section_digests import SectionChanges, SectionDigests
+
+if TYPE_CHECKING:
+    from fastapi import APIRouter
+
+_Sections = TypeVar("_Sections")
+
+
+@dataclass(frozen=True, slots=True)
+class PartContext:
+    """The components that last as long as the broker. Read only the settings that need a restart from `config`."""
+
+    config: Config
+    engine: Engine
+    replication: Replication
+    access_control: AccessControl
+    supervisor: Supervisor
+    gate_wrappers: GateWrappers
+
+
+@dataclass(frozen=True, slots=True)
+class Transition:
+    """One attempt to put settings in force.
+
+    Attributes:
+        config: The new settings.
+        changes: How their sections differ from those in force. At a start, all are added.
+        must_hold: Whether the change will be committed although no one has agreed to its `confirmations`, as at a
+            start. The part must then leave out what those describe.
+        check_canceled: Raises if the broker is stopping or taking over. Slow work calls it often, on any thread.
+    """
+
+    reason: Reason
+    config: Config
+    changes: SectionChanges
+    must_hold: bool
+    check_canceled: Callable[[], None]
+
+
+class Part(abc.ABC, Generic[_Sections]):
+    """A feature whose settings can be reloaded. It starts without sections, and its methods run on the event loop.
+
+    Every broker creates every part. So a part imports its feature only when it gets a section.
+
+    Attributes:
+        config_fields: The fields of `Config` that the part reloads, such as `triggers`.
+        components: The keys that `Status.problems` can have.
+        metrics: For each metric, its dotted path in `Status.report`, its name without `triplewire_`, and its
+            description. A name that ends with `_total` is a counter, and must never fall (see `SectionTotals`).
+    """
+
+    config_fields: ClassVar[tuple[str, ...]]
+    components: ClassVar[tuple[str, ...]] = ()
+    metrics: ClassVar[tuple[tuple[str, str, str], ...]] = ()
+
+    def __init__(self, context: PartContext) -> None:
+        self.context = context
+
+    @staticmethod
+    @abc.abstractmethod
+    def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> _Sections:
+        """Build the enabled sections, and add each to `digests`, or its error to `problems`.
+
+        This also runs in a thread and without a broker, so it must not open data or connect anywhere.
+        """
+
+    @abc.abstractmethod
+    async def plan(self, sections: _Sections, transition: Transition) -> Change | None:
+        """Return the change that puts the result of `check` in force, or None if there is nothing to do.
+
+        Raises:
+            BrokerError, ConfigError: The sections do not fit the stored data.
+        """
+
+    def running(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return the context in which the part works on its own, with `context.supervisor` for its loops.
+
+        The broker enters it once its ports are open, also on a follower. On Kafka, it does so for each term as the
+        writer. Reloads can happen inside and outside of the context.
+        """
+        return contextlib.nullcontext()
+
+    def status(self) -> Status:
+        """Return the part's counters and problems. This is called every second, and must not block."""
+        return Status()
+
+    def add_routes(self, router: Router) -> None:
+        """Add the part's gates to the HTTP port. This happens once, so they must also work without sections."""
+
+    def add_in_process_routes(self, router: Router) -> None:
+        """Add the gates that the host application of a mounted broker may use without a token."""
+
+    def create_admin_routes(self) -> list[APIRouter]:
+        """Create the part's FastAPI routes, which need the scope `admin`. This runs in a thread."""
+        return []
+
+    def close(self) -> None:
+        """Release the part's files and threads, after the broker's last write."""

@@ -1,0 +1,26 @@
+"""The list of all parts."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
+
+from .automation import AutomationPart
+from .connectors import ConnectorsPart
+from .derivers import DeriversPart
+from .histories import HistoriesPart
+from .part import Part
+
+# Each phase visits the parts in this order. A part whose commit can fail belongs before the derivers, and any other one
+# before the connectors.
+PARTS: tuple[type[Part[Any]], ...] = (
+    HistoriesPart,  # before any write, so that the new queries record it
+    DeriversPart,  # its write cannot be undone
+    AutomationPart,  # its triggers run on the new derived graphs
+    ConnectorsPart,  # last, so that inputs pause only after the others' slow work
+)
+
+RELOADABLE_SECTIONS = tuple(field for part in PARTS for field in part.config_fields)
+PART_METRICS = tuple(metric for part in PARTS for metric in part.metrics)
+ALL_COMPONENTS = (*HEALTH_COMPONENTS, *(component for part in PARTS for component in part.components))

@@ -1,0 +1,229 @@
+"""The assignment of a gate to each path of a broker. The parts add their own."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from triplewire.broker.config import Config, PathsConfig
+from triplewire.broker.replication import restricted_writes
+from triplewire.broker.rights import Scope
+from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.sparql.sort_columns import SortColumnRewriter
+from triplewire.broker.wire.reload import RELOAD_URL_PATH
+from triplewire.gates import journal_feed
+from triplewire.gates.http import echo
+from triplewire.gates.http.asgi import AsgiApplication
+from triplewire.gates.http.hosted import HostedGates
+from triplewire.gates.http.router import LazyApplication, Router
+from triplewire.gates.origins import create_cookie_policy
+from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
+from triplewire.gates.sparql.conditional import DigestReader
+from triplewire.gates.sse import gate as sse
+from triplewire.gates.web import file_import, whoami
+from triplewire.gates.web.assets import public_paths
+from triplewire.gates.websocket.gate import WebSocketGate
+
+from .explain.query_explainer import QueryExplainer
+from .explain.text_explainer import explain_patterns, explain_removals
+from .parts.section_digests import SectionChanges
+from .query_analyzers import choose_query_analyzer
+from .streams.broker_streams import BrokerEventStreams
+from .wiring import Broker
+
+if TYPE_CHECKING:
+    from fastapi import APIRouter
+
+_MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
+
+
+def create_websocket_gate(broker: Broker) -> WebSocketGate:
+    """Create the handler of WebSocket connections."""
+    config = broker.config
+    return WebSocketGate(
+        broker.engine.scheduler,
+        config.paths,
+        limits=config.limits,
+        authority=broker.access_control.token_authority,
+        quotas=broker.quotas,
+        renewal_grace_s=config.security.renew_s,
+        authentication_timeout_s=config.security.unauthenticated_timeout_s,
+        connections=broker.operations_monitor.subscriber_connections,
+        sort_columns=SortColumnRewriter(lambda: broker.config),
+        barrier=broker.replication.barrier,
+        cookie_policy=create_cookie_policy(config),
+    )
+
+
+def create_in_process_gates(broker: Broker) -> HostedGates:
+    """Create the gates that clients in this process use, at the default paths and without tokens."""
+    config = broker.config
+    paths = PathsConfig()
+    authority = AllowAllAuthority()
+    router = Router(config.http, config.limits, authority, _create_pages(broker, ""))
+    for part in broker.applier.parts:
+        part.add_in_process_routes(router)
+    router.add_route(paths.query, query.QueryGate(broker.engine.scheduler, config.limits), query.METHODS, None)
+    update_gate = broker.gate_wrappers.add_tracing(
+        update.UpdateGate(broker.replication.write_executor, broker.replication.position)
+    )
+    router.add_route(paths.update, update_gate, update.METHODS, None)
+    websocket_gate = WebSocketGate(
+        broker.engine.scheduler,
+        paths,
+        limits=config.limits,
+        authority=authority,
+        quotas=broker.quotas,
+        renewal_grace_s=config.security.renew_s,
+        connections=broker.operations_monitor.subscriber_connections,
+        sort_columns=SortColumnRewriter(lambda: broker.config),
+        barrier=broker.replication.barrier,
+    )
+    return HostedGates(router, websocket_gate.serve_asgi, config.limits)
+
+
+def create_router(broker: Broker, warning: str = "") -> Router:
+    """Create the ASGI application of the HTTP port. The web interface shows `warning`."""
+    config = broker.config
+    paths = broker.config.paths
+    access_control = broker.access_control
+    authority = broker.access_control.token_authority
+    # The stream directory is not only for administrators, and checks the client's rights itbroker.
+    unprotected_paths = (
+        public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
+    )
+    if broker.reloader is not None:
+        unprotected_paths |= {RELOAD_URL_PATH}
+    router = Router(
+        http_config=config.http,
+        limits=config.limits,
+        authority=authority,
+        fallback_app=_create_pages(broker, warning),
+        open_paths=unprotected_paths,
+        quotas=broker.quotas,
+    )
+    query_gate = query.QueryGate(broker.engine.scheduler, config.limits)
+    update_gate = update.UpdateGate(broker.replication.write_executor, broker.replication.position)
+    store = broker.engine.embedded_store
+    digests = None if store is None else DigestReader(store.dataset.graph_digests)
+    union_default_graph = config.sparql.union_default_graph
+    graph_store_gate = graph_store.GraphStoreGate(
+        broker.engine.scheduler,
+        broker.replication.write_executor,
+        query_gate,
+        paths.graph_store,
+        digests=digests,
+        has_union_default_graph=union_default_graph,
+    )
+    events_gate = sse.ServerSentEventsGate(
+        broker.engine.scheduler,
+        config.limits,
+        authority,
+        config.http.event_ping_s,
+        broker.operations_monitor.subscriber_connections,
+    )
+    router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
+    # A scope of None means that the gate checks the scope of each operation.
+    wrap = broker.gate_wrappers.wrap_write_gate
+    router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
+    router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
+    _add_replication_routes(broker, router, query_gate, digests)
+    for part in broker.applier.parts:
+        part.add_routes(router)
+    _add_explain_routes(broker, router)
+    router.add_route(file_import.PREVIEW_URL_PATH, file_import.FilePreviewGate(), file_import.METHODS, Scope.UPDATE)
+    router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
+    router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY)
+    router.add_route(paths.update, wrap(update_gate), update.METHODS, Scope.UPDATE)
+    endpoint_gate = wrap(endpoint.QueryAndUpdateGate(query_gate, update_gate))
+    router.add_route(paths.sparql, endpoint_gate, endpoint.METHODS, None)
+    if paths.query == paths.update:
+        router.add_route(paths.query, endpoint_gate, endpoint.METHODS, None)
+    return router
+
+
+def _add_replication_routes(
+    broker: Broker, router: Router, query_gate: query.QueryGate, digests: DigestReader | None
+) -> None:
+    config, replication = broker.config, broker.replication
+    base = config.paths.journal
+    if replication.journal_gate is not None:
+        for path in (base, f"{base}/snapshot"):
+            router.add_route(path, replication.journal_gate, journal_feed.METHODS, Scope.ADMIN)
+    if digests is not None and (config.store.data or config.journal.kafka):
+        gate = broker.gate_wrappers.wrap_write_gate(
+            restricted_writes.RestrictedWriteGate(broker.engine.scheduler, digests)
+        )
+        router.add_route(f"{base}{restricted_writes.SUBPATH}", gate, restricted_writes.METHODS, Scope.ADMIN)
+    if replication.cluster is not None:
+        replication.cluster.add_routes(router, query_gate)
+
+
+def _add_explain_routes(broker: Broker, router: Router) -> None:
+    config = broker.config
+    explainer = QueryExplainer(config, broker.engine.scheduler, choose_query_analyzer(broker.config))
+    router.add_route(explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
+    patterns_gate = explain.TextExplanationGate(query.read_query, partial(explain_patterns, config))
+    router.add_route(explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY)
+    removals_gate = explain.TextExplanationGate(update.read_update, lambda text: explain_removals(broker.config, text))
+    router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
+
+
+def _create_pages(broker: Broker, warning: str) -> LazyApplication:
+    pages = LazyApplication(partial(_create_web_application, broker, warning))
+
+    def discard_if_outdated(changes: SectionChanges) -> None:
+        if "validation" in (*changes.added, *changes.removed):  # the page says whether the broker validates
+            pages.discard()
+
+    broker.applier.add_listener(discard_if_outdated)
+    return pages
+
+
+def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
+    """Create the FastAPI application.
+
+    This happens at its first request, because it would double the startup time.
+    """
+    from triplewire.gates.web.app import create_application, create_monitoring_routes
+
+    operations = create_monitoring_routes(broker.operations_monitor, broker.engine.subscriptions.count_for_subscriber)
+    return create_application(
+        broker.config.paths,
+        broker.status.health,
+        broker.status.create_metrics(),
+        units=partial(broker.engine.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
+        streams=broker.streams.get_stream_port_url_origin,
+        warning=warning,
+        session_path=broker.access_control.session_path,
+        validates=bool(broker.config.validation.shapes),
+        map_config=broker.config.map,
+        has_own_streams=any(
+            stream.kind != "none" and stream != Config().streams.get(name)
+            for name, stream in broker.config.streams.items()
+        ),
+        routers=(
+            *broker.access_control.oauth_routes,
+            broker.streams.create_routes(),
+            operations,
+            *_create_reload_routes(broker),
+            *(routes for part in broker.applier.parts for routes in part.create_admin_routes()),
+        ),
+    )
+
+
+def _create_reload_routes(broker: Broker) -> list[APIRouter]:
+    if broker.reloader is None:
+        return []
+    from triplewire.gates.web.reload import create_reload_routes
+
+    if not broker.config.security.enabled:
+        return [create_reload_routes(broker.reloader.reload, None)]
+    from triplewire.gates.oauth.endpoints import has_owner_key
+
+    server = broker.access_control.authorization_server
+    return [
+        create_reload_routes(
+            broker.reloader.reload, lambda request: server is not None and has_owner_key(request, server)
+        )
+    ]

@@ -1,0 +1,28 @@
+"""The comparison of new settings with those in force: what a reload can apply, and what needs a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import asdict, replace
+from typing import Any
+
+from triplewire.broker.config import Config
+from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
+
+
+def take_reloadable_sections(running: Config, loaded: Config) -> Config:
+    """Return the `running` settings with their `RELOADABLE_SECTIONS` replaced by those of `loaded`."""
+    return replace(running, **{section: getattr(loaded, section) for section in RELOADABLE_SECTIONS})
+
+
+def list_differences(first: Config, second: Config) -> list[str]:
+    """Return the names of the settings that differ. A table that only one side has is named as a whole."""
+    return list(_find_differences("", asdict(first), asdict(second)))
+
+
+def _find_differences(path: str, first: Any, second: Any) -> Iterator[str]:
+    if isinstance(first, dict) and isinstance(second, dict):
+        for key in first | second:
+            yield from _find_differences(f"{path}.{key}" if path else key, first.get(key), second.get(key))
+    elif first != second:
+        yield path
