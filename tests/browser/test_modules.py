@@ -138,25 +138,21 @@ def test_js_and_python_read_the_same_entries_and_variables_from_bundled_jsap_fil
 
 
 def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_row_throws(call):
-    notification = """(sequence, added, removed) => ({ sequence,
-        addedResults: { head: { vars: ["x"] }, results: { bindings: added.map(row) } },
-        removedResults: { head: { vars: [] }, results: { bindings: removed.map(row) } } })"""
     outcome = call(
         "results/row_bag",
-        f"""(() => {{
-            const row = value => ({{ x: {{ type: "literal", value }} }});
-            const notification = {notification};
+        """(() => {
+            const [a, b, c] = [..."abc"].map(value => ({ x: { type: "literal", value } }));
             const bag = new it.RowBag();
             bag.fill(["x"], []);
-            const sizes = [[0, ["a", "a", "b"], []], [1, ["c"], ["a"]], [2, [], ["a", "b"]]].map(step => {{
-                bag.applyNotification(notification(...step), 0);
+            const sizes = [[[a, a, b], []], [[c], [a]], [[], [a, b]]].map(([added, removed]) => {
+                bag.applyChange({ added, removed }, 0);
                 return bag.size;
-            }});
+            });
             bag.expireHighlights(it.HIGHLIGHT_MS);
             let message = "";
-            try {{ bag.applyNotification(notification(3, [], ["a"]), 0) }} catch (error) {{ message = error.message }}
-            return {{ sizes, remaining: bag.entries.map(entry => entry.row.x.value + entry.state), message }};
-        }})()""",
+            try { bag.applyChange({ added: [], removed: [a] }, 0) } catch (error) { message = error.message }
+            return { sizes, remaining: bag.entries.map(entry => entry.row.x.value + entry.state), message };
+        })()""",
     )
     assert outcome == {
         "sizes": [3, 3, 1],
@@ -208,17 +204,16 @@ def test_rows_changed_in_place_equal_the_results_after_random_notifications(call
     outcomes = call(
         "results/row_bag",
         """(([order, deltas]) => {
-            const toResults = rows => ({ results: { bindings: rows.map(([sensor, value]) => ({
+            const objects = {};
+            const toRows = rows => rows.map(([sensor, value]) => (objects[[sensor, value]] ??= {
                 sensor: { type: "uri", value: String(sensor).padStart(3, "0") },
                 value: { type: "literal", value: String(value), datatype: "http://www.w3.org/2001/XMLSchema#integer" },
-            })) } });
+            }));
             const bag = new it.RowBag();
             bag.fill(["sensor", "value"], []);
             bag.sortBy(order);
             return JSON.stringify(deltas.map(([added, removed], step) => {
-                const notification = { sequence: 1, addedResults: toResults(added),
-                  removedResults: toResults(removed) };
-                const { changed } = bag.applyNotification(notification, step * 900);
+                const { changed } = bag.applyChange({ added: toRows(added), removed: toRows(removed) }, step * 900);
                 bag.expireHighlights(step * 900);
                 return [bag.currentRows().map(row => [+row.sensor.value, +row.value.value]), bag.size, changed.length];
             }));

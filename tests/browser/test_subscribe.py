@@ -87,6 +87,24 @@ def test_new_rows_are_placed_by_order_by_or_at_the_top_if_the_query_has_none(pag
     expect(result_cells(page)).to_have_text(["10", "9", "20", "25", "28.5", "31"])
 
 
+def test_rows_follow_an_unselected_expression_unless_the_user_sorts_them(page, broker):
+    post_update(broker, "INSERT DATA { <urn:a> <urn:rank> 1, 4 . <urn:b> <urn:rank> 2 . <urn:c> <urn:rank> 3 }")
+    subscribe(page, "SELECT (SUBSTR(STR(?s), 5) AS ?letter) { ?s <urn:rank> ?rank } ORDER BY (0 - ?rank)")
+    expect(result_cells(page)).to_have_text([*"acba"])
+    post_update(broker, "DELETE DATA { <urn:b> <urn:rank> 2 } ; INSERT DATA { <urn:b> <urn:rank> 5 }")
+    expect(result_cells(page)).to_have_text([*"baca"])
+    with lasting_highlights(page):
+        post_update(broker, "DELETE DATA { <urn:c> <urn:rank> 3 }")
+        expect(page.locator("tr.removed")).to_have_text("c")
+        expect(result_cells(page)).to_have_text([*"baca"])
+    heading = page.locator(f"{PANEL} .grid").get_by_role("button", name="letter")
+    heading.click()
+    post_update(broker, "INSERT DATA { <urn:d> <urn:rank> 2 }")
+    for letters in ("aabd", "dbaa", "bada"):
+        expect(result_cells(page)).to_have_text([*letters])
+        heading.click()
+
+
 def test_pause_freezes_the_table_without_losing_rows(page, broker):
     subscribe(page, "SELECT ?o { <urn:paused> <urn:p> ?o }")
     pause = page.get_by_role("button", name="Pause")

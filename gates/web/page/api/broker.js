@@ -2,7 +2,8 @@
 // and a missing response as a ConnectionError.
 
 import { formatNumber } from "../ui/format.js";
-import { awaitNetwork } from "./connection_error.js";
+import { client } from "./client.js";
+import { ConnectionError, awaitNetwork } from "./connection_error.js";
 import { describePasswordProxy } from "./login_requests.js";
 import { authorizationHeader, session } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
@@ -38,27 +39,23 @@ export async function selectRows(sparql, signal = undefined) {
 /**
  * Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user.
  *
- * The broker applies updates with the same `idempotencyKey` only once.
+ * The broker applies updates with the same `key` only once. An error has `mayBeApplied`, and if the update would add
+ * violations, their `results`.
  */
-export async function sendUpdate(sparql, parameters = {}, idempotencyKey = null) {
-  const headers = {
-    ...authorizationHeader(),
-    ...(idempotencyKey && { "Idempotency-Key": `"${idempotencyKey}"` }),
-    "Content-Type": "application/sparql-update",
-    Accept: "application/json",
-  };
-  const url = buildUrl(paths.update, { ...parameters, quads: ["count"] });
-  const { text } = await request(url, { method: "POST", headers, body: sparql });
-  const { response, quads, notifications, replayed } = JSON.parse(text);
-  if (quads === undefined || replayed) return { message: response.body, hasChanged: true };
-  const hasChanged = quads.added + quads.removed > 0;
+export async function sendUpdate(sparql, parameters = {}, key = undefined) {
+  const { added, removed, notifications } = await client.update(sparql, { parameters, key }).catch(error => {
+    const { description = error.message, status, results, mayBeApplied } = error;
+    throw Object.assign(new (status === 0 ? ConnectionError : Error)(description), { status, results, mayBeApplied });
+  });
+  if (added === null) return { message: "Update done", hasChanged: true };
+  const hasChanged = added + removed > 0;
   const summary = hasChanged
-    ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed${COUNT_REMARK}`
+    ? `Done: ${formatNumber(added)} added, ${formatNumber(removed)} removed${COUNT_REMARK}`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
   return {
-    message: summary + (hasChanged && notifications !== undefined ? `, ${formatNumber(notifications)} notified` : ""),
+    message: summary + (hasChanged && notifications !== null ? `, ${formatNumber(notifications)} notified` : ""),
     hasChanged,
-    added: quads.added,
+    added,
   };
 }
 

@@ -58,8 +58,7 @@ export const userId = () => identify(login);
 /** Return "viewer" or "editor" for a person who signed in with a link, and otherwise null. */
 export const invitedRole = () => login?.role ?? null;
 export const authorizationHeader = () => createHeader(login?.token);
-/** Return the token as the member of a WebSocket message. */
-export const authorizationMember = () => (hasOwnToken() ? { authorization: `Bearer ${login.token}` } : {});
+export const currentToken = () => login?.token;
 
 /** Return whether the client has a scope, such as "update". If that is unknown, return true: the broker decides. */
 export const may = scope => login?.scopes?.includes(scope) ?? true;

@@ -6,13 +6,13 @@
 // conditional on the revision that it is based on. If another editor was faster, the change is applied to that editor's
 // version instead. A change that no longer fits there throws, so nothing is overwritten unnoticed.
 
-import { selectRows } from "../api/broker.js";
+import { selectRows, sendUpdate } from "../api/broker.js";
 import { hasToken, session } from "../api/session.js";
 import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { QueryResults } from "../results/query_results.js";
 import { limitText } from "../ui/format.js";
 import { checkSize, parseJson, toFileName, validateDashboard } from "./dashboard_format.js";
-import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
+import { randomHex } from "./random_hex.js";
 import { Retrier } from "./retrier.js";
 
 const IRI_PREFIX = "urn:triplewire:dashboard:";
@@ -64,7 +64,7 @@ export async function changeStoredDashboard(id, change) {
       WHERE { ${inGraph(`${subject} tw:revision ?revision ; ?property ?value`)}
         FILTER(STR(?revision) = ${JSON.stringify(rows[0].revision.value)})
         FILTER(?property IN (tw:title, tw:revision, tw:definition)) }`);
-    // The response has no count if it answers a retry, or if the store is a remote endpoint.
+    // The response has no count if the store is a remote endpoint.
     if (added || (await selectRows(buildQuery(id))).some(row => row.revision?.value === revision)) return;
   }
   throw new Error("Not saved, because others are changing this dashboard right now. Try again.");
@@ -74,13 +74,11 @@ export const deleteStoredDashboard = id => write(`DELETE WHERE { ${inGraph(`${to
 
 async function write(update) {
   try {
-    return await sendWithRetries(`${PROLOGUE} ${update}`);
+    return await sendUpdate(`${PROLOGUE} ${update}`);
   } catch (error) {
     if (error.status === 403)
       throw new Error(`You may not change the broker's dashboards. That needs the right to write ${DASHBOARDS_GRAPH}.`);
-    throw new Error(
-      `The broker ${isOutcomeUnknown(error) ? "did not confirm" : "refused"} the change: ${error.message}`,
-    );
+    throw new Error(`The broker ${error.mayBeApplied ? "did not confirm" : "refused"} the change: ${error.message}`);
   }
 }
 

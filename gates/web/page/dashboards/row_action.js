@@ -2,6 +2,7 @@
 //
 // The viewer confirms the exact text of each update, unless an approval covers it (see approvals.js).
 
+import { sendUpdate } from "../api/broker.js";
 import { parsePeriod } from "../history/time_ranges.js";
 import { findVariables } from "../rdf/tokenizer.js";
 import { button } from "../ui/dom.js";
@@ -10,7 +11,7 @@ import { showToast } from "../ui/toast.js";
 import { hasVariableGraph, isAmbiguous, isApproved, saveApproval } from "./approvals.js";
 import { bindQuery, bindUpdate } from "./bindings.js";
 import { RANGE_VARIABLE } from "./period_binding.js";
-import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
+import { randomHex } from "./random_hex.js";
 import { describeShownChoices } from "./selection_bar.js";
 import { confirmUpdate, isRepeatedClick } from "./update_dialog.js";
 
@@ -62,12 +63,12 @@ export class RowAction {
     this.unansweredRequests.delete(earlierEntry);
     control.setAttribute("aria-disabled", "true");
     try {
-      const { hasChanged } = await sendWithRetries(request.sparql, request.key);
+      const { hasChanged } = await sendUpdate(request.sparql, {}, request.key);
       showToast(`${this.title}: ${hasChanged ? "done" : "nothing changed"}.`);
       await new Promise(resolve => setTimeout(resolve, PAUSE_AFTER_SUCCESS_MS));
     } catch (error) {
-      if (earlierEntry || isOutcomeUnknown(error)) this.unansweredRequests.set(entry, request);
-      if (!isOutcomeUnknown(error)) throw new Error(`The broker refused it: ${error.message}`);
+      if (earlierEntry || error.mayBeApplied) this.unansweredRequests.set(entry, request);
+      if (!error.mayBeApplied) throw new Error(`The broker refused it: ${error.message}`);
       showToast(`The broker did not confirm “${this.title}” (${error.message}). Click again: it is applied only once.`);
     }
   }

@@ -194,7 +194,7 @@ class VariableChoice {
     };
     const names = new Map((rows ?? []).slice(0, MAX_CHOICES).map(describe));
     if (selectedTerm && !names.has(selectedText)) names.set(...describe({ term: selectedTerm }));
-    const options = this.results.queryOrder?.length === 0 ? [...names].sort(compareNames) : [...names];
+    const options = this.results.isOrdered ? [...names] : [...names].sort(compareNames);
     const problem = this.bindingError || this.results.error;
     if (variable.all) options.unshift(["", "All"]);
     else if (options.length === 0) options.push(["", rows || problem ? "No choices" : "Loading…"]);

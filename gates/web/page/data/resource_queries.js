@@ -38,7 +38,7 @@ const triplePattern = (iri, isIncoming) => (isIncoming ? `?subject ?property <${
 export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
   const filters = omitLinks(omittedLinks);
   return `SELECT ${isIncoming ? "?subject ?property" : "?property ?value"}${showsGraph ? " ?graph" : ""}
-    { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} } ORDER BY ?property ${isIncoming ? "?subject" : "?value"}`;
+    { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} }`;
 }
 
 /** Build the query for those rows of `buildTriplesQuery` that are only inferred. ?graph is their inferred graph. */

@@ -56,7 +56,7 @@ export class ResourceTriples {
       this.decorateRow?.(row, cells);
     };
     this.results.addEventListener("reset", () =>
-      this.results.bag.sortBy(this.results.bag.order.map(([name]) => [name, false, true])),
+      this.results.bag.sortBy(["property", isIncoming ? "subject" : "value"].map(name => [name, false, true])),
     );
     this.omitted = el("div");
     this.element = el(

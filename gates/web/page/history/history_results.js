@@ -3,7 +3,6 @@
 // It polls for new points, except in a hidden tab. The cursor makes up for any pause or lost connection. If the broker
 // no longer knows the cursor, as after a restart, the excerpt is loaded again. The old one is shown until then.
 
-import { retryDelayMs } from "../api/connection.js";
 import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
 import { Poller } from "../ui/poller.js";
@@ -17,6 +16,8 @@ const MARGIN = 0.05; // the share of a period that is also loaded beside it, so 
 const MAX_CLOCK_SKEW_MS = 300_000; // a point that is this far ahead of the browser's clock still counts as present
 const GONE = 410;
 const TOO_LARGE = 413; // as after a long pause, for intervals that were chosen for a short history
+const MIN_POLL_PAUSE_MS = 400; // after a failure
+const MAX_POLL_PAUSE_MS = 6000;
 const GATEWAY_TIMEOUT = 504;
 
 /**
@@ -183,7 +184,7 @@ export class HistoryResults extends EventTarget {
       this.warning = isBusy
         ? `The broker is busy (${message}). Retrying…`
         : "The connection to the broker is lost. Retrying…";
-      this.retryAt = performance.now() + retryDelayMs(this.failures);
+      this.retryAt = performance.now() + Math.min(MIN_POLL_PAUSE_MS * 2 ** this.failures, MAX_POLL_PAUSE_MS);
       this.failures += 1;
     } else {
       if (!status) reportError(error); // the browser's console shows where the page has failed

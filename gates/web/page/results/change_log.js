@@ -61,7 +61,7 @@ export class ChangeLog {
     this.draw();
   }
 
-  record({ sequence, receivedAt, added, removed, changed }) {
+  record({ isCatchUp, receivedAt, added, removed, changed }) {
     const lines = [
       ...added.slice(0, MAX_ROWS_PER_KIND).map(row => ({ kind: "Added", style: "success", row })),
       ...changed
@@ -71,7 +71,7 @@ export class ChangeLog {
     ];
     const omittedCount = added.length + changed.length + removed.length - lines.length;
     this.notifications = [
-      { sequence, receivedAt, lines, omittedCount },
+      { isCatchUp, receivedAt, lines, omittedCount },
       ...this.notifications.slice(0, MAX_NOTIFICATIONS - 1),
     ];
   }
@@ -80,11 +80,11 @@ export class ChangeLog {
     if (this.element.hidden) return;
     this.placeholder.hidden = this.notifications.length > 0;
     this.list.replaceChildren(
-      ...this.notifications.map(({ sequence, receivedAt, lines, omittedCount }) =>
+      ...this.notifications.map(({ isCatchUp, receivedAt, lines, omittedCount }) =>
         el(
           "li",
           {},
-          el("time", { class: "muted" }, formatTime(receivedAt), sequence === 0 && " (after reconnecting)"),
+          el("time", { class: "muted" }, formatTime(receivedAt), isCatchUp && " (after reconnecting)"),
           el(
             "div",
             {},

@@ -4,12 +4,12 @@
 // `subscription` only when its initial results arrive. A query with a syntax error ends nothing.
 
 import { sendQuery } from "../api/broker.js";
+import { client, describeInterruption } from "../api/client.js";
 import { session } from "../api/session.js";
-import { Subscription } from "../api/subscription.js";
 import { parseTriples } from "../rdf/triples.js";
 import { FrameBatcher } from "../ui/batching.js";
 import { formatNumber } from "../ui/format.js";
-import { parseOrderBy, sortByAllColumns } from "./order.js";
+import { sortByAllColumns } from "./column_sort.js";
 import { RowBag } from "./row_bag.js";
 
 const MAX_ROWS = 500_000; // browsers limit the height of an element to little more than this many rows
@@ -24,8 +24,8 @@ const XSD_BOOLEAN = "http://www.w3.org/2001/XMLSchema#boolean";
  *
  * - "reset": the results of another run replace the rows. "rows" follows.
  * - "rows": the rows have changed, at most once per animation frame.
- * - "change": a notification changed the rows. `detail` is { sequence, receivedAt, added, removed, changed }, where
- *   `changed` has pairs of [old row, new row].
+ * - "change": an update changed the rows. `detail` is { isCatchUp, receivedAt, added, removed, changed }, where
+ *   `changed` has pairs of [old row, new row], and `isCatchUp` marks what was missed during an interruption.
  * - "highlights": the highlights of some rows have expired.
  * - "state": `state` or `problem` has changed.
  * - "rejected": the broker rejected a query. `detail` is { sparql, message }.
@@ -40,7 +40,7 @@ export class QueryResults extends EventTarget {
     this.errorStatus = null; // the HTTP status of `error`, if it came with one
     this.warning = ""; // why the rows may be stale or incomplete
     this.durationMs = null; // of a query that was run once
-    this.batcher = new FrameBatcher(notifications => this.applyNotifications(notifications));
+    this.batcher = new FrameBatcher(changes => this.applyChanges(changes));
     this.stopOnLogout = () => this.stop();
   }
 
@@ -54,6 +54,11 @@ export class QueryResults extends EventTarget {
 
   get isLive() {
     return Boolean(this.subscription || this.pendingSubscription);
+  }
+
+  /** Whether the rows are those of a live query with ORDER BY. */
+  get isOrdered() {
+    return this.bag.orderedRows !== null;
   }
 
   get problem() {
@@ -124,53 +129,42 @@ export class QueryResults extends EventTarget {
   }
 
   subscribe(sparql, graphs) {
-    const subscription = (this.pendingSubscription = new Subscription(
-      sparql,
-      {
-        onNotification: notification => {
-          if (subscription === this.pendingSubscription) this.activate(subscription, notification);
-          else this.batcher.push([notification, Date.now()]);
-        },
-        onLive: () => this.setWarning(""),
-        onInterrupted: reason => this.setWarning(reason),
-        onEnd: (reason, status) => {
-          if (subscription === this.pendingSubscription) this.pendingSubscription = null;
-          else this.endSubscription();
-          this.warning = "";
-          this.reject(sparql, reason, status);
-          this.emit("state");
-        },
-      },
-      graphs,
-    ));
+    const subscription = (this.pendingSubscription = { sparql, graphs });
+    const handleChange = change => {
+      if (subscription === this.pendingSubscription) this.activate(subscription, change);
+      else this.batcher.push({ change, receivedAt: Date.now(), isCatchUp: this.warning !== "" });
+    };
+    subscription.close = client.subscribe(sparql, handleChange, {
+      parameters: graphs,
+      onStatus: (status, error) => status !== "failed" && this.setWarning(error ? describeInterruption(error) : ""),
+      failed: error => this.handleEnd(subscription, error.description, error.status),
+    });
+  }
+
+  handleEnd(subscription, reason, status) {
+    if (subscription === this.pendingSubscription) this.cancelPending();
+    else this.endSubscription();
+    this.warning = "";
+    this.reject(subscription.sparql, reason, status);
+    this.emit("state");
   }
 
   /** Replace the current subscription with the pending one, whose initial results have arrived. */
-  activate(subscription, { addedResults }) {
-    if (addedResults.head.vars.length > MAX_COLUMNS) {
-      subscription.close();
-      subscription.callbacks.onEnd(TOO_MANY_COLUMNS);
-      return;
-    }
+  activate(subscription, { variables, rows, ordered }) {
+    if (variables.length > MAX_COLUMNS) return this.handleEnd(subscription, TOO_MANY_COLUMNS);
     this.reset(subscription.sparql, subscription.graphs);
     this.subscription = subscription;
     this.pendingSubscription = null;
-    const {
-      head: { vars: variables },
-      results: { bindings: rows },
-    } = addedResults;
-    const order = parseOrderBy(subscription.sparql);
     // Without ORDER BY, the rows of a tile would be in another order each time that it opens.
-    const needsStableOrder = order?.length === 0 && rows.length <= MAX_PRESORTED_ROWS;
+    const needsStableOrder = !ordered && rows.length <= MAX_PRESORTED_ROWS;
     this.bag.fill(variables, needsStableOrder ? sortByAllColumns(variables, rows) : rows);
-    this.queryOrder = order?.every(([name]) => this.variables.includes(name)) ? order : null;
-    if (this.queryOrder?.length) this.bag.sortBy(this.queryOrder);
+    if (ordered) this.bag.arrange(rows);
     this.tickTimer = setInterval(
       () => this.bag.expireHighlights(performance.now()) && this.emit("highlights"),
       TICK_MS,
     );
     this.emit("reset");
-    this.applyNotifications([]);
+    this.applyChanges([]);
     this.emit("state");
   }
 
@@ -182,17 +176,16 @@ export class QueryResults extends EventTarget {
     this.graphs = graphs;
     this.warning = "";
     this.durationMs = null;
-    this.queryOrder = []; // the ORDER BY of a live query, or null if the page cannot reproduce it
   }
 
-  applyNotifications(notifications) {
+  applyChanges(changes) {
     const now = performance.now();
     try {
-      for (const [notification, receivedAt] of notifications) {
-        const change = this.bag.applyNotification(notification, now);
-        if (change.added.length + change.removed.length + change.changed.length === 0) continue;
-        this.emit("change", { sequence: notification.sequence, receivedAt, ...change });
+      for (const { change, ...details } of changes) {
+        if (change.added.length + change.removed.length === 0) continue; // only the order has changed
+        this.emit("change", { ...details, ...this.bag.applyChange(change, now) });
       }
+      if (this.isOrdered && changes.length > 0) this.bag.arrange(changes.at(-1).change.rows);
       this.bag.checkLiveSize();
     } catch (error) {
       this.endSubscription();

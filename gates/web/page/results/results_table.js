@@ -127,13 +127,10 @@ export class ResultsTable {
 
   /** Sort by a column: first ascending, then descending, then in the original order. */
   cycleSortOrder(name) {
-    const { bag, queryOrder } = this.results;
+    const { bag } = this.results;
     const isDescending = bag.order.length === 1 && bag.order[0][0] === name ? bag.order[0][1] : null;
     const isByName = !this.showsExactTerms && bag.size <= MAX_ROWS_SORTED_BY_LABEL;
-    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false, isByName]] : (queryOrder ?? []);
-    bag.sortBy(
-      isDescending === null ? [[name, false, isByName]] : isDescending ? originalOrder : [[name, true, isByName]],
-    );
+    bag.sortBy(isDescending ? [] : [[name, isDescending !== null, isByName]]);
     this.onSort();
     this.grid.headerRow.children[this.columnNames.indexOf(name)].firstChild.focus();
   }

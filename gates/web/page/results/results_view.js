@@ -37,11 +37,6 @@ export class ResultsView {
     });
     this.changeLog = new ChangeLog(results);
     this.rowCount = el("output", { class: "size", "aria-live": "off" });
-    this.orderNote = el(
-      "p",
-      { class: "notice", hidden: true },
-      "New rows appear at the top. To keep them sorted, select the values that ORDER BY uses.",
-    );
     this.pauseButton = iconButton("Pause", "Pause", () => this.setPaused(!this.display.isPaused));
     this.logButton = iconButton("History", "Recent changes", () => this.showChangeLog(this.changeLog.element.hidden), {
       "aria-pressed": "false",
@@ -64,14 +59,7 @@ export class ResultsView {
         menuButton("Download", "Download", () => this.listDownloads()),
       ),
     );
-    this.element = el(
-      "div",
-      { class: "results", hidden: true },
-      toolbar,
-      this.orderNote,
-      this.display.element,
-      this.changeLog.element,
-    );
+    this.element = el("div", { class: "results", hidden: true }, toolbar, this.display.element, this.changeLog.element);
     this.scheduleViewUpdate = throttle(() => this.offerViews(), 500);
     results.addEventListener("reset", () => this.reset());
     results.addEventListener("rows", () => this.handleRows());
@@ -87,7 +75,7 @@ export class ResultsView {
   }
 
   reset() {
-    const { sparql, variables, bag, queryOrder } = this.results;
+    const { sparql, variables, bag } = this.results;
     // The view was chosen for other columns. Number would reduce any results to a count, and hide why there are no rows.
     const isEdited = this.sparql && sparql !== this.sparql;
     const acceptsAnything = this.display.view.accepts(variables, []);
@@ -98,7 +86,6 @@ export class ResultsView {
     if (sparql !== this.sparql) this.search.reset(prefixesByNamespace(declaredPrefixes(sparql)));
     this.sparql = sparql;
     this.element.hidden = false;
-    this.orderNote.hidden = queryOrder !== null;
     if (bag.size > 0 && !this.display.view.accepts(variables, bag.sampleRows())) this.setView("table", {});
     this.offerViews();
   }

@@ -2,18 +2,18 @@
 //
 // Added and changed rows are highlighted for a short time, and removed rows stay, struck out, for that time. Entries are
 // stored in reverse display order, so that a new row is appended and yet appears at the top of unsorted results.
+//
+// The client passes the same object for a row until the row is removed, so rows are compared by identity.
 
-import { compareSortKeys, sortKeys } from "./order.js";
-import { rowKey } from "../rdf/terms.js";
+import { compareSortKeys, sortKeys } from "./column_sort.js";
 import { pairRows } from "./row_pairing.js";
 
 export const HIGHLIGHT_MS = 2000;
 const MAX_LIVE_ROWS = 200_000;
 export const SAMPLE_ROWS = 200;
 const MAX_SINGLE_INSERTS = 200; // more rows than this are appended and sorted together
-const INDEX_BATCH_ROWS = 5000; // few enough to index without a visible pause
 
-/** Sorted bag of result rows that notifications are applied to. */
+/** Sorted bag of result rows that a subscription's changes are applied to. */
 export class RowBag {
   constructor() {
     this.clear();
@@ -22,8 +22,9 @@ export class RowBag {
   clear() {
     this.variables = [];
     this.entries = []; // { row, serial, sortKeys, state: "" | "added" | "changed" | "removed", highlightedUntil }
-    this.order = [];
-    this.entriesByKey = new Map(); // a notification identifies a removed row only by its values
+    this.order = []; // the columns by which the user has sorted
+    this.orderedRows = null; // for a live query with ORDER BY, the current rows in that order
+    this.entriesByRow = new Map();
     this.unindexedEntries = [];
     this.highlightedEntries = [];
     this.size = 0;
@@ -36,14 +37,8 @@ export class RowBag {
     this.insertEntries(rows.toReversed().map(row => this.createEntry(row, "")));
   }
 
-  /**
-   * Apply a notification. Return { added, removed, changed }, where `changed` has pairs of [old row, new row].
-   *
-   * If a subscription had to restart, its new initial results are compared with the current rows.
-   */
-  applyNotification({ sequence, addedResults, removedResults }, now) {
-    let [added, removed] = [addedResults, removedResults].map(side => side.results.bindings);
-    if (sequence === 0) [added, removed] = this.deltaTo(added);
+  /** Apply a change. Return { added, removed, changed }, where `changed` has pairs of [old row, new row]. */
+  applyChange({ added, removed }, now) {
     const change =
       added.length && removed.length
         ? pairRows(this.variables, this.sampleRows(), removed, added)
@@ -53,6 +48,23 @@ export class RowBag {
     this.changeRows(change.changed, now);
     this.insertEntries(change.added.map(row => this.createEntry(row, "added", now + HIGHLIGHT_MS)));
     return change;
+  }
+
+  /** Put the entries into the order of `rows`, which are the current rows, unless the user has sorted them. */
+  arrange(rows) {
+    this.orderedRows = rows;
+    if (this.order.length > 0) return;
+    const entriesByRow = this.updateIndex();
+    const usedCounts = new Map(); // of the rows that occur more than once
+    const removedEntries = groupRemovedEntries(this.entries);
+    this.entries = removedEntries.get(null) ?? [];
+    for (const row of rows.toReversed()) {
+      const duplicates = entriesByRow.get(row);
+      const index = usedCounts.get(row) ?? 0;
+      if (duplicates.length > 1) usedCounts.set(row, index + 1);
+      this.entries.push(duplicates[index]);
+      removedEntries.get(duplicates[index])?.forEach(entry => this.entries.push(entry));
+    }
   }
 
   /** Throw if there are more rows than the page can keep up to date. */
@@ -107,11 +119,12 @@ export class RowBag {
     }
   }
 
-  /** Sort the rows by [[variable, isDescending], ...]. An empty order restores the order of arrival. */
+  /** Sort the rows by [[variable, isDescending], ...]. An empty order restores the original one. */
   sortBy(order) {
     this.order = order;
     for (const entry of this.entries) entry.sortKeys = sortKeys(entry.row, order);
     this.sortEntries();
+    if (this.orderedRows) this.arrange(this.orderedRows);
   }
 
   sortEntries() {
@@ -133,38 +146,28 @@ export class RowBag {
   }
 
   indexEntry(entry) {
-    const key = rowKey(entry.row, this.variables);
-    const duplicates = this.entriesByKey.get(key);
+    const duplicates = this.entriesByRow.get(entry.row);
     if (duplicates) duplicates.push(entry);
-    else this.entriesByKey.set(key, [entry]);
+    else this.entriesByRow.set(entry.row, [entry]);
   }
 
-  /** Index up to `count` pending entries, and return the index. Indexing is deferred because only removals need it. */
-  updateIndex(count = this.unindexedEntries.length) {
-    for (const entry of this.unindexedEntries.splice(-count, count)) this.indexEntry(entry);
-    return this.entriesByKey;
+  /** Index the pending entries, and return the index. Indexing is deferred because only live results need it. */
+  updateIndex() {
+    for (const entry of this.unindexedEntries.splice(0)) this.indexEntry(entry);
+    return this.entriesByRow;
   }
 
   /** Remove one entry for a row from the index, and return it. */
   takeEntry(row) {
-    const key = rowKey(row, this.variables);
-    const duplicates = this.updateIndex().get(key);
+    const duplicates = this.updateIndex().get(row);
     const entry = duplicates?.pop();
     if (entry === undefined) throw new Error("the broker removed a row that is not in the results: subscribe again");
-    if (duplicates.length === 0) this.entriesByKey.delete(key);
+    if (duplicates.length === 0) this.entriesByRow.delete(row);
     return entry;
-  }
-
-  /** Return the rows to add and to remove so that the bag equals `rows`. */
-  deltaTo(rows) {
-    const unmatched = new Map([...this.updateIndex()].map(([key, entries]) => [key, entries.map(entry => entry.row)]));
-    const added = rows.filter(row => !unmatched.get(rowKey(row, this.variables))?.pop());
-    return [added, [...unmatched.values()].flat()];
   }
 
   /** Clear expired highlights and drop their removed rows. Return whether any had expired. */
   expireHighlights(now) {
-    this.updateIndex(Math.min(INDEX_BATCH_ROWS, this.unindexedEntries.length));
     const expired = this.highlightedEntries.filter(entry => entry.highlightedUntil <= now);
     if (expired.length === 0) return false;
     this.highlightedEntries = this.highlightedEntries.filter(entry => entry.highlightedUntil > now);
@@ -187,6 +190,21 @@ export class RowBag {
   currentRows() {
     return entriesToRows(this.entries);
   }
+}
+
+/** Group the removed entries by the nearest entry below them that has not just moved, or else under null. */
+function groupRemovedEntries(entries) {
+  const groups = new Map();
+  let neighbor = null;
+  for (const entry of entries) {
+    if (entry.state === "removed") {
+      if (!groups.has(neighbor)) groups.set(neighbor, []);
+      groups.get(neighbor).push(entry);
+    } else if (entry.state !== "changed") {
+      neighbor = entry;
+    }
+  }
+  return groups;
 }
 
 /** Return the rows of entries in display order, without the removed ones that are still highlighted. */
