@@ -70,7 +70,7 @@ def test_client_keeps_an_idle_connection_open_while_its_pings_are_answered(broke
         constructor(address) {
           super(address);
           sockets++;
-          this.addEventListener("message", ({ data }) => { responses += !JSON.parse(data).notification; });
+          this.addEventListener("message", ({ data }) => { responses += /"(unsubscribed|error)"/.test(data); });
         }
         send(text) {
           super.send(text.replace("urn:triplewire:ping", spuid));
@@ -113,7 +113,7 @@ def test_failing_token_function_is_reported_once_and_retried(broker):
     run_in_node(SETUP + source, url=broker.http)
 
 
-def test_unsubscribe_is_retried_after_the_token_callback_throws(broker):
+def test_unsubscribe_succeeds_while_the_token_function_throws(broker):
     """Otherwise the broker would keep the subscription for as long as the connection."""
     source = """
       let failures = 0, unsubscribed = 0;

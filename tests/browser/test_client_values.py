@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.node_client import run_in_node
+from support.node_client import MODULE, run_in_node
 
 pytestmark = pytest.mark.slow
 
@@ -147,3 +147,55 @@ def test_literal_constructor_makes_typed_literals_and_rejects_invalid_datatype_o
         assert.throws(() => new Literal("", options), TypeError);
       }
     """)
+
+
+def test_rows_of_terms_go_back_into_an_update_unchanged(run):
+    run("""
+      await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${objects.join(", ")} }`);
+      const rows = await new Triplewire(url, { rows: "terms" }).query(ALL);
+      assert.deepEqual(rows.map(({ o }) => o.toValue?.() ?? o.value), (await broker.query(ALL)).map(({ o }) => o));
+      for (const { s, p, o } of rows) await broker.update(sparql`DELETE DATA { ${s} ${p} ${o} }`);
+      assert.deepEqual(await broker.query(ALL), []);
+    """)
+
+
+def test_fragments_nest_and_their_values_stay_values(run):
+    run("""
+      await broker.update("INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 2 . <urn:c> <urn:p> 3 }");
+      const { fragment, join } = sparql;
+      const check = async (pattern, expected) => assert.deepEqual(
+        (await broker.query(sparql`SELECT ?o { ?s ?p ?o . ${pattern} } ORDER BY ?o`)).map(row => row.o), expected);
+      await check(fragment`FILTER(${fragment`?o > ${1}`})`, [2, 3]);
+      await check(fragment`FILTER(${join([1, 3, '" || "1'].map(n => fragment`?o = ${n}`), fragment`||`)})`, [1, 3]);
+      await check(fragment`${"urn:b"} ?p ?o # a comment`, [2]);
+      await check(join([]), [1, 2, 3]);
+      assert.equal(typeof sparql`ASK { ${fragment``} }`, "string");
+      assert.throws(() => fragment("DROP ALL"), TypeError);
+      assert.throws(() => join([1, 2], "||"), TypeError);
+    """)
+
+
+def test_result_of_sparql_is_refused_as_a_condition_but_can_be_stored(run):
+    """As a literal, the condition would let every row pass."""
+    run("""
+      const text = sparql`?o > ${1}`;
+      assert.throws(() => sparql`ASK { FILTER(${text}) }`, TypeError);
+      assert.throws(() => sparql`ASK { FILTER(?o < 3 && (${text})) }`, TypeError);
+      assert.deepEqual(await broker.query(sparql`SELECT (STR(${text}) AS ?text) { FILTER(${"yes"}) }`), [{ text }]);
+    """)
+
+
+def test_rdfjs_terms_are_accepted_but_not_json_that_resembles_them(broker):
+    source = """
+      const { Parser } = await import(parser);
+      const turtle = `${XSD} <urn:s> <urn:p> ${objects.join(", ")}, <<( <urn:a> <urn:b> 1 )>> .`;
+      await broker.update(`${XSD} INSERT DATA { ${turtle.slice(XSD.length)} }`);
+      for (const { subject, predicate, object } of new Parser().parse(turtle))
+        await broker.update(sparql`DELETE DATA { ${subject} ${predicate} ${object} }`);
+      assert.deepEqual(await broker.query(ALL), []);
+      assert.throws(() => sparql`${{ termType: "Variable", value: "all" }}`, TypeError);
+      for (const termType of ["NamedNode", "Variable", "BlankNode", "Literal"])
+        assert.throws(() => sparql`${{ termType, value: "a> }", language: "en }", equals() {} }}`, TypeError);
+    """
+    parser = MODULE.parents[1] / "page" / "vendor" / "n3.js"
+    run_in_node(SETUP + source, url=broker.http, objects=OBJECTS, parser=parser.as_uri())

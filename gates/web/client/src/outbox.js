@@ -17,12 +17,6 @@ const REFUSAL_CODES = new Set(["overloaded", "not_the_writer", "journal_damaged"
 const isOutcomeUnknown = error =>
   error instanceof ConnectionLost || (error.status >= 500 && !REFUSAL_CODES.has(error.code));
 
-function isWorthRetrying(error, login) {
-  if (error.code === "sparql11_endpoint") return false; // a remote store ignores keys, and may have applied the update
-  if (error.status === 401) return login.canRenew;
-  return isTemporary(error) || (error.status >= 500 && ["http_error", "store_error"].includes(error.code));
-}
-
 /** Return 128 random bits in hexadecimal. Node 18 has no global `crypto`. */
 function createSenderName() {
   const words = new Uint32Array(4).map(() => Math.random() * 2 ** 32);
@@ -40,6 +34,7 @@ export class Outbox {
   #respondedAt = 0; // when the broker last applied or finally refused an update
   #gaveUpAt = -Infinity;
   #keyLocation; // "header" or "url", once it is known which one reaches the broker
+  #areKeysIgnored = false; // according to the last response
 
   constructor(http, retryMs, timeoutMs) {
     this.#http = http;
@@ -78,7 +73,7 @@ export class Outbox {
         mayBeApplied ||= isSent && isOutcomeUnknown(error);
         error.mayBeApplied = mayBeApplied;
         const now = performance.now();
-        const mayPass = isSent ? isWorthRetrying(error, update.login) : isTemporary(error);
+        const mayPass = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
         if (!mayPass) this.#respondedAt = now;
         else if (now >= deadline) this.#gaveUpAt = now;
         if (!mayPass || now >= deadline) throw error;
@@ -87,6 +82,13 @@ export class Outbox {
         else if (error.status === 401) update.token = replaceToken(update.login, await update.token);
       }
     }
+  }
+
+  #mayRetry(error, login) {
+    // A remote store ignores keys, so it would apply a retry again.
+    if (error.code === "sparql11_endpoint" || (this.#areKeysIgnored && isOutcomeUnknown(error))) return false;
+    if (error.status === 401) return login.canRenew;
+    return isTemporary(error) || (error.status >= 500 && ["http_error", "store_error"].includes(error.code));
   }
 
   async #post({ text, key, parameters }, token) {
@@ -102,6 +104,9 @@ export class Outbox {
     try {
       const response = await this.#http.post(path, token, headers, text, this.#timeoutMs);
       this.#keyLocation ??= "header";
+      if (!response?.response) throw new ConnectionLost("the response is not from the broker");
+      const { receipt, replayed } = response;
+      this.#areKeysIgnored = receipt ? receipt.added === null && !replayed : this.#keyLocation === "url";
       return response;
     } catch (error) {
       if (this.#keyLocation || !(error instanceof ConnectionLost) || !(await this.#isHeaderBlocked(token))) throw error;
