@@ -103,6 +103,7 @@ nav:
       - use/python.md
       - use/fastapi.md
       - use/javascript.md
+      - use/react.md
       - use/notebooks.md
       - use/agents.md
   - Connect other systems:

@@ -21,6 +21,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 # The generated pages have signatures and usage lines, which cannot be run.
 WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
+WITH_OWN_TEST = {TUTORIAL, DOCS / "use" / "react.md"}
 WITH_SPARK = {"use/import.md", "use/registers.md"}
 
 pytestmark = pytest.mark.slow
@@ -32,7 +33,7 @@ def _parameter(path):
     return pytest.param(path, id=name, marks=marks)
 
 
-@pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path != TUTORIAL])
+@pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path not in WITH_OWN_TEST])
 def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
     blocks = parse_fenced_blocks(path.read_text(encoding="utf-8"))
     monkeypatch.chdir(tmp_path)

@@ -6,7 +6,7 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   (default or given as options) are replaced by free ports throughout the page. The same applies to `triplewire tracker`
   and `triplewire relay`. `.follows` runs in the background. `.elsewhere` cannot run here (systemctl, a cluster), so
   only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
-  `uvicorn` and `python3 -m http.server` run in the background, with a free port in place of their last argument.
+  `uvicorn`, `npx vite` and `python3 -m http.server` run in the background, with a free port as their last argument.
   `.background` is like `.follows` for a program that does not subscribe. `.repeated` runs again until the next
   `.output` block matches. Every page can run the building tutorial's `pager.py`.
 - `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.
@@ -15,7 +15,7 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   TOML with `.append` is added to the end of its file.
   JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
 - `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text
-  counts as output.
+  counts as output. With `.file` it is only saved, as is `tsx`.
 - `text` with `.output` lists the lines that the programs started so far must have printed.
 
 In expected output, `…` matches anything.
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 ROOT = Path(__file__).parents[2]
-LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "text"}
+LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "tsx", "text"}
 _PORTS = {
     "--http-port": 8000,
     "--ws-port": 9000,
@@ -120,7 +120,7 @@ class PageRun:
         elif block.text.startswith("triplewire serve"):
             for command in find_triplewire_commands(block.text):
                 self._serve(command[2:])
-        elif block.text.startswith(("uvicorn", "python3 -m http.server")):
+        elif block.text.startswith(("uvicorn", "python3 -m http.server", "npx vite")):
             *command, documented_port = block.text.split()
             port = self.ports[int(documented_port)] = free_port()
             self._start([*command, str(port)])
@@ -177,9 +177,14 @@ class PageRun:
         path = self.directory / block.title
         path.parent.mkdir(exist_ok=True)
         path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
+        if "file" in block.classes:
+            return
         self.shown = self._open.enter_context(headless_chromium()).new_page()
         self.shown.on("pageerror", lambda error: self.problems.append(str(error)))
         self.shown.goto(f"{self.site_url}/{path.name}" if self.site_url else path.as_uri())
+
+    def _tsx(self, block: FencedBlock) -> None:
+        (self.directory / block.title).write_text(self._substitute_addresses(block.text), encoding="utf-8")
 
     def _text(self, block: FencedBlock) -> None:
         if "output" not in block.classes:
