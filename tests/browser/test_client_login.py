@@ -109,6 +109,21 @@ def test_subscription_and_update_wait_while_a_refused_token_is_refreshed(run):
     """)
 
 
+def test_subscription_fails_if_all_tokens_are_refused_and_recovers_when_told_of_a_new_one(run):
+    run("""
+      const [setRealTimeout, validToken] = [setTimeout, await requestToken("all")];
+      // Only the delays of retries are random, and therefore fractional.
+      globalThis.setTimeout = (callback, ms, ...rest) => setRealTimeout(callback, ms % 1 ? 1 : ms, ...rest);
+      let token = `${validToken}broken`;
+      broker.setToken(() => token);
+      await reach("failed");
+      assert.equal(live.getSnapshot().error.status, 401);
+      token = validToken;
+      broker.refreshToken();
+      await reach("live 1 2");
+    """)
+
+
 def test_subscription_follows_granted_and_withdrawn_rights(run):
     run("""
       const fs = await import("node:fs");

@@ -18,7 +18,8 @@ const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_TOO_LARGE = 1009;
 const CLOSE_RESUMABLE = 4000; // the broker retains the subscriptions for a while
 const CLOSE_HANDSHAKE_TOKEN_ENDED = 4010;
-const MAX_REFUSAL_MS = 30_000; // how long the token function may return tokens that the broker refuses
+// About 30 seconds of retries. A limit in time would also pass during an outage, or in a sleeping tab.
+const MAX_REFUSED_TOKENS = 12;
 const MAX_TIMEOUTS = 3; // of a query that has never had results, and may simply be too slow
 const MIN_RENEWAL_MS = 500;
 const MAX_RENEWAL_MS = 2 ** 31 - 1;
@@ -30,7 +31,7 @@ export class Connection {
   #user; // whose rows the subscriptions have
   #token; // the last one sent on this socket
   #tokenRequest; // an object that identifies the pending request for a token
-  #refusedSince;
+  #refusedTokens = 0;
   #renewalTimer;
   #socket;
   #steps;
@@ -92,7 +93,8 @@ export class Connection {
   /** Clear all rows, and subscribe again as the user of `login`. */
   changeUser(login) {
     this.#login = login;
-    this.#user = this.#refusedSince = undefined;
+    this.#user = undefined;
+    this.#refusedTokens = 0;
     this.userVersion++;
     const subscriptions = [...this.#subscriptionsByAlias.values()];
     for (const subscription of subscriptions) subscription.clear();
@@ -186,7 +188,7 @@ export class Connection {
       this.#aliasesToCancel = [];
       return this.#sendUnsubscribe(notification.spuid);
     }
-    this.#refusedSince = undefined;
+    this.#refusedTokens = 0;
     this.#reconnectTimer.reset();
     if (subscription.phase === "requested" && subscription.error) this.#requestTimer.reset();
     subscription.receive(notification);
@@ -225,8 +227,7 @@ export class Connection {
 
   #handleRefusedToken(error) {
     this.#login.reportRefusal(this.#token);
-    this.#refusedSince ??= performance.now();
-    if (this.#login.canRenew && performance.now() - this.#refusedSince < MAX_REFUSAL_MS) this.#reconnectLater(error);
+    if (this.#login.canRenew && ++this.#refusedTokens < MAX_REFUSED_TOKENS) this.#reconnectLater(error);
     else this.#fail(this.#running, error);
   }
 
@@ -281,9 +282,9 @@ export class Connection {
   }
 
   #closeIfIdle() {
-    if (this.#running.length > 0) return;
+    for (const { phase } of this.#subscriptionsByAlias.values()) if (phase !== "failed") return;
     this.#disconnect(CLOSE_NORMAL);
-    this.#refusedSince = undefined;
+    this.#refusedTokens = 0;
   }
 
   #disconnect(closeCode) {

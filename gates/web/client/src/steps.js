@@ -106,8 +106,8 @@ export class Steps {
   #publish() {
     if (this.#isWithinStep) return;
     if (this.#resuming.size > 0) {
-      const hasReply = [...this.#unpublished].some(({ phase }) => phase === "active");
-      if (hasReply) this.#holdTimer ??= setTimeout(() => this.#expireHold(), MAX_HOLD_MS);
+      const isFirstReply = !this.#holdTimer && [...this.#unpublished].some(({ phase }) => phase === "active");
+      if (isFirstReply) this.#holdTimer = setTimeout(() => this.#expireHold(), MAX_HOLD_MS);
       return;
     }
     this.#endHold();
