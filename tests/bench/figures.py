@@ -14,7 +14,8 @@ FOLDER = Path(__file__).parent
 # For each name: the file, pytest's -k expression, and the TRIPLEWIRE_* variables that differ from their defaults.
 BENCHMARKS = {
     "realistic": ("test_realistic_load.py", "cpu_time", {}),
-    "first-subscribers": ("test_first_subscription.py", "", {}),
+    "reconnection": ("test_reconnection.py", "small or whole", {}),
+    "five-million": ("test_reconnection.py", "compaction or disk-small", {"BENCH_TRIPLES": "5000000"}),
     "drasi": ("test_similar_queries.py", "", {}),
     "readings": ("test_readings.py", "", {}),
     "tutorial": ("test_tutorial_reading.py", "", {}),
