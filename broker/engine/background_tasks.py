@@ -80,6 +80,7 @@ class BackgroundQueryTask(ABC):
         self._started_at: float | None = None
         self._is_canceled = False
         self._dataset_snapshot = take_snapshot(self._raise_if_canceled_or_timed_out)
+        self._snapshot_time_ns = self._dataset_snapshot.now_ns
 
     def run(self) -> None:
         """Evaluate the query and release the snapshot. Store any exception in `error`."""
@@ -92,6 +93,8 @@ class BackgroundQueryTask(ABC):
             self.error = EngineError(f"internal error: {type(error).__name__}")
         finally:
             self._dataset_snapshot.close()
+            # The snapshot refers to this task. That cycle would keep all rows until a long garbage collection.
+            del self._dataset_snapshot
 
     def abandon(self) -> None:
         """Cancel the evaluation. Any thread may call this."""
@@ -254,7 +257,7 @@ class FullEvaluationTask(BackgroundQueryTask):
         """
         if group.query_clock is not None and group in self._timestamp_literals_by_group:
             group.query_clock.add_deadlines_for_timestamps(
-                self._timestamp_literals_by_group[group], self._dataset_snapshot.now_ns
+                self._timestamp_literals_by_group[group], self._snapshot_time_ns
             )
 
 

@@ -30,6 +30,7 @@ _MAX_UNDONE_QUADS = 200_000
 # Most callers stop early in a long list of quads. An iterator of the store must not reach them, so each page is a new
 # lookup, which starts from the beginning.
 _PAGE_ENDS = (80, 1000, 20_000, None)
+_MAX_FILTERED_QUADS = 16
 _VARIABLES = tuple(map(Variable, "spo"))
 
 
@@ -66,12 +67,19 @@ class SnapshotLookups:
 
     def match_quads(
         self, subject: Term | None, predicate: NamedNode | None, object_: Term | None, graph: GraphName | None
-    ) -> Iterator[Quad]:
-        """Yield the quads that have these terms. None matches anything."""
+    ) -> Iterable[Quad]:
+        """Return the quads that have these terms. None matches anything."""
+        # Reading all graphs is quicker for the usual short lookup, because converting a `DefaultGraph` takes longer.
+        quads, is_complete = self._read_page((subject, predicate, object_, None), _MAX_FILTERED_QUADS)
+        if is_complete:
+            return quads if graph is None else [quad for quad in quads if quad.graph_name == graph]
+        return self._read_pages((subject, predicate, object_, graph))
+
+    def _read_pages(self, pattern: _Pattern) -> Iterator[Quad]:
         seen: set[Quad] = set()
         for limit in _PAGE_ENDS:
-            quads, is_complete = self._read_page((subject, predicate, object_, graph), limit)
-            yield from [quad for quad in quads if quad not in seen] if seen else quads
+            quads, is_complete = self._read_page(pattern, limit)
+            yield from [quad for quad in quads if quad not in seen]
             if is_complete:
                 return
             seen.update(quads)
@@ -88,13 +96,12 @@ class SnapshotLookups:
     def _undo_writes(self, quads: list[Quad], pattern: _Pattern) -> list[Quad]:
         while self._announced_deltas:
             self._index_delta(self._announced_deltas.popleft())
-        unchanged = [quad for quad in quads if quad not in self._changed_quads]
+        if not self._changed_quads.isdisjoint(quads):
+            quads = [quad for quad in quads if quad not in self._changed_quads]
         subject, predicate, object_, _ = pattern
-        return unchanged + [
-            quad
-            for quad in self._deleted_quads_by_term.get(subject or object_ or predicate, ())
-            if all(wanted is None or wanted == term for wanted, term in zip(pattern, _list_terms(quad), strict=True))
-        ]
+        if deleted_quads := self._deleted_quads_by_term.get(subject or object_ or predicate):
+            return quads + [quad for quad in deleted_quads if _matches(quad, pattern)]
+        return quads
 
     def _index_delta(self, delta: QuadDelta) -> None:
         for quad in delta.deleted:
@@ -120,5 +127,6 @@ class SnapshotLookups:
         return [Quad(subject, predicate, object_, name or unnamed_graph) for subject, predicate, object_, name in rows]
 
 
-def _list_terms(quad: Quad) -> _Pattern:
-    return quad.subject, quad.predicate, quad.object, quad.graph_name
+def _matches(quad: Quad, pattern: _Pattern) -> bool:
+    terms = quad.subject, quad.predicate, quad.object, quad.graph_name
+    return all(wanted is None or wanted == term for wanted, term in zip(pattern, terms, strict=True))

@@ -29,7 +29,7 @@ from .rules import Plan
 from .run import Run, TooManySteps
 
 _MAX_STEPS = 20_000_000
-_QUADS_PER_ATTEMPTED_STEP = 20  # so a failed attempt costs a fraction of the store's evaluation
+_QUADS_PER_ATTEMPTED_STEP = 100  # so a failed attempt costs a fraction of the store's evaluation
 _MAX_RULE_ROWS = 1_000_000
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
+import weakref
 from contextlib import closing
 
 import pytest
@@ -86,6 +88,17 @@ def test_all_who_wait_for_a_query_share_one_evaluation(broker):
         task_count += 1
     assert (task_count, len(broker.results_by_spuid), get_reader_statistics(broker).killed) == (5, 100, 0)
     broker.check()
+
+
+def test_loaded_rows_are_freed_without_a_garbage_collection(broker):
+    subscribe(broker, "SELECT * { ?o :v ?x }")
+    task = weakref.ref(broker.tasks[0])
+    gc.disable()
+    try:
+        broker.check()
+        assert task() is None
+    finally:
+        gc.enable()
 
 
 def test_short_query_is_answered_while_long_ones_occupy_all_evaluators(broker):

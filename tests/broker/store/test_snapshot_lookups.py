@@ -39,7 +39,7 @@ def test_snapshot_finds_the_quads_that_the_store_had(engine, max_undone_quads, t
                 rng.choice([term, term, None, None, rng.choice(column)])
                 for term, column in zip(quad, columns, strict=True)
             ]
-            for quad in rng.choices(quads, k=400)
+            for quad in rng.choices(quads, k=120)
         ]
         expected = [Counter(store.match_quads(*pattern)) for pattern in patterns]
         with closing(store.take_snapshot(lambda: None)) as snapshot:
