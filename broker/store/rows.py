@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import pickle
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -22,15 +23,18 @@ from pyoxigraph import (
 )
 
 from triplewire.broker.errors import EvaluationTooSlow, RequestTooLarge
-from triplewire.broker.model import Bindings, QueryForm, Row, VariableValues
+from triplewire.broker.model import Bindings, QueryForm, Row, Term, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
-from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, ResponseFormat
+from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, ResponseFormat
 
 QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
 
 _T = TypeVar("_T")
 _MAX_ROWS_PER_VALUES_CLAUSE = 1000
 _ROWS_PER_CPU_TIME_CHECK = 64
+_BYTES_PER_PARSED_BLOCK = 64 * 1024  # other threads can run between two blocks
+# The limits are for results as subscribers get them in JSON, where each term takes this much more than in TSV.
+_JSON_BYTES_PER_TERM = 24
 
 
 def evaluate_with_variable_values(
@@ -98,8 +102,12 @@ def _collect_triples(triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s:
 def _enforce_row_and_cpu_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
     for count, row in enumerate(rows if max_cpu_s is None else limit_cpu_time(rows, max_cpu_s), 1):
         if count > max_rows:
-            raise RequestTooLarge(f"the results have more than {max_rows} rows (limits.result_rows)")
+            raise _create_row_limit_error(max_rows)
         yield row
+
+
+def _create_row_limit_error(max_rows: int) -> RequestTooLarge:
+    return RequestTooLarge(f"the results have more than {max_rows} rows (limits.result_rows)")
 
 
 def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
@@ -126,7 +134,7 @@ class ResultRowCollector:
 
     def choose_format(self, form: QueryForm) -> ResponseFormat:
         """Return a format that preserves every term, including the labels of blank nodes."""
-        return N_TRIPLES if form.returns_triples else JSON_RESULTS_FORMAT
+        return N_TRIPLES if form.returns_triples else TSV_RESULTS_FORMAT
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:
         """Record whether the results are triples or rows."""
@@ -135,7 +143,8 @@ class ResultRowCollector:
     def write(self, data: bytes) -> int:
         """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit."""
         self._chunks.append(data)
-        self._received_bytes += len(data)
+        term_count = 0 if self._is_graph_result else data.count(b"\t") + data.count(b"\n")
+        self._received_bytes += len(data) + _JSON_BYTES_PER_TERM * term_count
         if self._received_bytes > self._max_bytes:
             raise RequestTooLarge(f"the results have more than {self._max_bytes} bytes ({self._setting_name})")
         return len(data)
@@ -150,4 +159,24 @@ class ResultRowCollector:
         self._chunks = []
         if self._is_graph_result:
             return _collect_triples(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
-        return collect_bindings(pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows)
+        if not data.startswith(b"?"):  # a boolean, or rows without columns
+            return collect_bindings(pyoxigraph.parse_query_results(data, QueryResultsFormat.TSV), max_rows)
+        if data.count(b"\n") - 1 > max_rows:
+            raise _create_row_limit_error(max_rows)
+        return _parse_table(io.BytesIO(data))
+
+
+def _parse_table(file: io.BytesIO) -> Bindings:
+    """Parse results in TSV. Each distinct term is parsed once, and the rows share it."""
+    variables = tuple(name.removeprefix("?") for name in file.readline().decode().rstrip("\n").split("\t"))
+    terms: dict[bytes, Term | None] = {b"": None}
+    rows: list[Row] = []
+    while block := file.read(_BYTES_PER_PARSED_BLOCK) + file.readline():
+        cells = block[:-1].replace(b"\n", b"\t").split(b"\t")
+        new_cells = set(cells).difference(terms)
+        solutions = pyoxigraph.parse_query_results(b"\n".join([b"?term", *new_cells, b""]), QueryResultsFormat.TSV)
+        assert isinstance(solutions, QuerySolutions), "the text has a variable"
+        terms.update(zip(new_cells, [solution[0] for solution in solutions], strict=True))
+        columns = [map(terms.__getitem__, cells[start :: len(variables)]) for start in range(len(variables))]
+        rows += zip(*columns, strict=True)
+    return Bindings(variables, tuple(rows))

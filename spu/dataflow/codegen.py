@@ -211,7 +211,7 @@ class _FunctionWriter:
         self._expressions = ExpressionWriter(
             self.names, compiler.name_object, self._new_names, compiler.plan.base_declaration
         )
-        self._lines = [f"def join({arguments}):", " spend = run.budget.spend"]
+        self._lines = [f"def join({arguments}):", " budget = run.budget; spend = budget.spend"]
         self._indentation = 1
         self._loop_count = 0
         self._inner_function_calls: list[tuple[int, str]] = []
@@ -278,7 +278,8 @@ class _FunctionWriter:
         self._indentation += 1
         self._loop_count += 1
         if not is_free:
-            self.write("spend()")
+            self.write("budget.countdown -= 1")
+            self.write("if budget.countdown < 0: spend(0)")
         for slot, name in zip(slots, names, strict=True):
             if slot is not None:
                 self._assign(slot, name)

@@ -34,28 +34,29 @@ class Budget:
     """The steps and the time that the running rule may still take. A step is about one iteration of a loop.
 
     Attributes:
+        countdown: The steps until the next check. Generated loops lower it themselves, which saves a call of `spend`.
         on_check: A function that is called whenever the time is checked, and that may raise BrokerError.
     """
 
-    __slots__ = ("_countdown", "_countdown_end", "_limit", "on_check", "write_budget")
+    __slots__ = ("_countdown_end", "_limit", "countdown", "on_check", "write_budget")
 
     def __init__(self, steps: float = math.inf, write_budget: WriteBudget | None = None) -> None:
         self.write_budget = write_budget or WriteBudget()
         self.on_check: Callable[[], None] | None = None
-        self._countdown_end: float = 0  # the step count at which `_countdown` is zero
-        self._countdown: float = 0
+        self._countdown_end: float = 0  # the step count at which `countdown` is zero
+        self.countdown: float = 0
         self._set_limit(steps)
 
     @property
     def step_count(self) -> float:
         """The number of steps that have ever been taken."""
-        return self._countdown_end - self._countdown
+        return self._countdown_end - self.countdown
 
     def restart(self, steps: float, extra_s: float = 0.0) -> None:
         """Allow `steps` further steps, and start a new turn of the `WriteBudget` with `extra_s` additional seconds."""
-        step_count = self._countdown_end - self._countdown  # this repeats `_set_limit`, because it is on the hot path
+        step_count = self._countdown_end - self.countdown  # this repeats `_set_limit`, because it is on the hot path
         self._limit = step_count + steps
-        self._countdown = countdown = min(steps, STEPS_PER_CHECK)
+        self.countdown = countdown = min(steps, STEPS_PER_CHECK)
         self._countdown_end = step_count + countdown
         self.write_budget.start_turn(extra_s)
 
@@ -66,8 +67,8 @@ class Budget:
             TooManySteps: The steps are used up.
             EvaluationTooSlow: The time is used up.
         """
-        self._countdown -= steps
-        if self._countdown < 0:
+        self.countdown -= steps
+        if self.countdown < 0:
             if self.step_count > self._limit:
                 raise TooManySteps("finding the rows takes too many steps")
             self._set_limit(self._limit)
@@ -93,10 +94,10 @@ class Budget:
             self._set_limit(limit)
 
     def _set_limit(self, limit: float) -> None:
-        step_count = self._countdown_end - self._countdown
+        step_count = self._countdown_end - self.countdown
         self._limit = limit
-        self._countdown = min(limit - step_count, STEPS_PER_CHECK)
-        self._countdown_end = step_count + self._countdown
+        self.countdown = min(limit - step_count, STEPS_PER_CHECK)
+        self._countdown_end = step_count + self.countdown
 
 
 class BatchedFunction(Protocol):

@@ -64,7 +64,8 @@ class StoredAggregateGroup:
             totals.add_or_remove_value(term, weight)
             if not 0 <= totals.bound_value_count <= self.solution_count:
                 raise InconsistentState
-        self.add_to_choices(solution, weight)
+        if self.samples or self.concatenations:
+            self.add_to_choices(solution, weight)
 
     def add_to_choices(self, solution: Row, weight: int) -> None:
         """Change only the solutions for SAMPLE and GROUP_CONCAT. Raises InconsistentState."""
