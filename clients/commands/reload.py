@@ -35,7 +35,9 @@ _LABELS_BY_KEY = {
     cls=SectionedCommand, epilog=format_examples("triplewire reload --dry-run", "triplewire reload --data data")
 )
 @click.option("--dry-run", "is_dry_run", is_flag=True, help="Only check the files, and print what would change.")
-@click.option("--yes", "is_confirmed", is_flag=True, help="Also apply changes that delete data, as a shorter max_age.")
+@click.option(
+    "--yes", "is_confirmed", is_flag=True, help="Also apply changes that can harm data, as a shorter max_age."
+)
 @owner_directory_option
 @broker_url_option("The broker.")
 @credential_and_tls_options

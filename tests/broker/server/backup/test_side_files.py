@@ -40,6 +40,7 @@ COMMON_FILES = [
     "clients.db",
     "keys/*.pem",
     "keys/session.key",
+    "ages.json",
     "clock.json",
 ]
 
@@ -103,7 +104,7 @@ def test_complete_backup_takes_unknown_files_and_verify_leaves_it_unchanged(data
 def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tmp_path, capsys):
     assert run("backup", data, tmp_path / "backup") == 0
     names = {path.name for path in (tmp_path / "backup").iterdir()}
-    assert names == {"journal", "snapshots", "history", "repeats.json", "clock.json"}
+    assert names == {"journal", "snapshots", "history", "repeats.json", "clock.json", "ages.json"}
     report = capsys.readouterr().err
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
