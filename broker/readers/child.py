@@ -21,6 +21,7 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutio
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 
 from . import wire
 from .backlog import apply_encoded_deltas
@@ -129,7 +130,7 @@ class ReaderProcessLoop:
                 result = run_translated_query(self._ensure_store_open(), text, options)
                 format_ = writer.negotiate_format(detect_query_form(result))
                 if format_ is not None:
-                    result.serialize(writer, format_)  # type: ignore[arg-type]  # write() and flush() are enough
+                    result.serialize(keep_carriage_returns(writer, format_), format_)  # type: ignore[arg-type]  # the format matches the query form
                     writer.send((wire.END_OF_RESULTS_FRAME, b""))
                 return
             except MemoryError:

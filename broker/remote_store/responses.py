@@ -20,6 +20,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import Bindings, QueryForm
 from triplewire.broker.store.protocol import CancelableResultSink
 from triplewire.broker.store.rows import collect_bindings
+from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from triplewire.broker.wire.media import (
     JSON_RESULTS_FORMAT,
     N_TRIPLES,
@@ -185,9 +186,10 @@ def _convert_result_format(
     sink: CancelableResultSink,
 ) -> None:
     file: Any = body
+    output = keep_carriage_returns(sink, format_.oxigraph_format)
     if form.returns_triples:
         triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
-        pyoxigraph.serialize(triples, sink, format=format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+        pyoxigraph.serialize(triples, output, format=format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
         return
     received_format = next(
         (candidate for candidate in RESULTS_FORMATS if _is_media_type(content_type, candidate)),
@@ -195,7 +197,7 @@ def _convert_result_format(
     )
     assert isinstance(received_format.oxigraph_format, QueryResultsFormat)
     results = pyoxigraph.parse_query_results(file, format=received_format.oxigraph_format)
-    results.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+    results.serialize(output, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
 
 def _is_media_type(content_type: str | None, format_: ResponseFormat) -> bool:

@@ -61,6 +61,7 @@ from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 
 from .cached_view import CachedStoreView, ProtectedStoreView
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
@@ -276,7 +277,8 @@ class EmbeddedStore:
         format_ = choose_format(form)
         sink.start(form, format_)
         with translate_query_errors(validated):
-            result.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+            output = keep_carriage_returns(sink, format_.oxigraph_format)
+            result.serialize(output, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
     def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
         """Answer a small SELECT query by direct index lookups, or return None if it needs the full query engine.

@@ -15,6 +15,7 @@ from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_
 from triplewire.broker.durations import Duration, parse_duration
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
+from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
@@ -157,7 +158,9 @@ def _print_histories(histories: list[History], format_: str | None) -> None:
         print_table(_HISTORY_COLUMNS, rows)
         return
     document = encode_rows(_HISTORY_COLUMNS, [tuple(Literal(text) if text else None for text in row) for row in rows])
-    _parse_solutions(io.BytesIO(document.encode()), "json").serialize(sys.stdout.buffer, _FORMATS[format_])
+    _parse_solutions(io.BytesIO(document.encode()), "json").serialize(
+        keep_carriage_returns(sys.stdout.buffer, _FORMATS[format_]), _FORMATS[format_]
+    )
 
 
 def _print_points(client: SparqlClient, name: str, options: PointOptions, format_: str | None) -> None:
@@ -166,7 +169,7 @@ def _print_points(client: SparqlClient, name: str, options: PointOptions, format
     if format_ is None:
         _print_point_table(solutions)
     else:
-        solutions.serialize(sys.stdout.buffer, _FORMATS[format_])
+        solutions.serialize(keep_carriage_returns(sys.stdout.buffer, _FORMATS[format_]), _FORMATS[format_])
 
 
 def _print_point_table(solutions: QuerySolutions) -> None:

@@ -33,6 +33,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.namespaces import SHACL
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rights import parse_graph_name
+from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.sparql import SparqlClient
@@ -136,7 +137,8 @@ def validate(
             _print_results(results_by_source)
         else:
             ordered = sorted(triples, key=str)
-            pyoxigraph.serialize(ordered, sys.stdout.buffer, RDF_FORMATS[format_], prefixes={"sh": SHACL})
+            output = keep_carriage_returns(sys.stdout.buffer, RDF_FORMATS[format_])
+            pyoxigraph.serialize(ordered, output, RDF_FORMATS[format_], prefixes={"sh": SHACL})
         sys.stdout.flush()
     except BrokenPipeError:  # the exit code must still tell of violations, as in `triplewire validate | head`
         discard_output()

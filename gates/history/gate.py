@@ -19,6 +19,7 @@ from triplewire.broker.history.listing import describe_history
 from triplewire.broker.history.pages import PageReader
 from triplewire.broker.history.points import Period, format_time
 from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
+from triplewire.broker.wire.carriage_returns import escape_carriage_returns
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
@@ -136,8 +137,8 @@ def _read_rows(
     solutions = parse_query_results(page.tsv, format=QueryResultsFormat.TSV)
     assert isinstance(solutions, QuerySolutions)
     assert isinstance(format_.oxigraph_format, QueryResultsFormat)
-    body = solutions.serialize(format=format_.oxigraph_format)
-    return UnencodedHttpReply(200, format_.content_type, body or b"", headers)
+    body = escape_carriage_returns(solutions.serialize(format=format_.oxigraph_format) or b"", format_.oxigraph_format)
+    return UnencodedHttpReply(200, format_.content_type, body, headers)
 
 
 def _format_periods(periods: list[Period]) -> str:
