@@ -57,6 +57,7 @@ export class Outbox {
     // The wait in a queue that moves does not count.
     const deadline = Math.max(update.queuedAt, this.#respondedAt) + this.#retryMs;
     let mayBeApplied = false;
+    let upstreamError; // from a follower's leader, or from a remote store, which would apply a retry again
     if (deadline < this.#gaveUpAt) {
       throw Object.assign(new ConnectionLost("not sent, because the broker is unavailable"), { mayBeApplied });
     }
@@ -65,6 +66,7 @@ export class Outbox {
       try {
         const token = await update.token;
         isSent = true;
+        if (upstreamError && !(await this.#recognizesKeys(token))) break;
         const response = await this.#post(update, token);
         this.#respondedAt = performance.now();
         return response;
@@ -72,6 +74,7 @@ export class Outbox {
         if (!(error instanceof BrokerError)) throw error; // from the token function
         mayBeApplied ||= isSent && isOutcomeUnknown(error);
         error.mayBeApplied = mayBeApplied;
+        if (error.code === "sparql11_endpoint") upstreamError ??= error;
         const now = performance.now();
         const mayPass = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
         if (!mayPass) this.#respondedAt = now;
@@ -82,11 +85,20 @@ export class Outbox {
         else if (error.status === 401) update.token = replaceToken(update.login, await update.token);
       }
     }
+    this.#respondedAt = performance.now();
+    throw upstreamError;
+  }
+
+  /** Return whether the broker recognizes a retry. It does if it can count the quads of an empty update. */
+  async #recognizesKeys(token) {
+    const path = `${this.#http.paths.update}?quads=count`;
+    const headers = { "Content-Type": "application/sparql-update" };
+    return Boolean((await this.#http.post(path, token, headers, "INSERT DATA {}", this.#timeoutMs)).quads);
   }
 
   #mayRetry(error, login) {
     // A remote store ignores keys, so it would apply a retry again.
-    if (error.code === "sparql11_endpoint" || (this.#areKeysIgnored && isOutcomeUnknown(error))) return false;
+    if (this.#areKeysIgnored && isOutcomeUnknown(error)) return false;
     if (error.status === 401) return login.canRenew;
     return isTemporary(error) || (error.status >= 500 && ["http_error", "store_error"].includes(error.code));
   }
