@@ -30,6 +30,7 @@ from triplewire.broker.errors import (
 )
 
 if TYPE_CHECKING:
+    from triplewire.broker.model import QuadCounts
     from triplewire.clients.connections.asynchronous import AsyncConnection
     from triplewire.clients.connections.blocking import Connection, connect
     from triplewire.clients.protocol.flows import Method
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
     from .consumer import AsyncConsumer, Consumer
     from .generic import AsyncGenericClient, GenericClient
     from .history_editor import AsyncHistoryEditor, HistoryEditor
-    from .live_query import LiveQuery
+    from .live_query import LiveQuery, SubscriptionStatus
     from .producer import AsyncProducer, Producer
     from .rows import Row
     from .settings import ClientSettings
@@ -86,16 +87,19 @@ __all__ = [
     "OutboxFull",
     "Period",
     "Producer",
+    "QuadCounts",
     "Rename",
     "Row",
     "Solution",
     "SparqlClient",
     "Subscriber",
+    "SubscriptionStatus",
     "connect",
     "solutions_of",
 ]
 
 _LAZY_EXPORTS_BY_MODULE = {
+    "triplewire.broker.model": ("QuadCounts",),
     "triplewire.jsap.values": ("Iri",),
     ".aggregator": ("Aggregator", "AsyncAggregator"),
     ".connections.asynchronous": ("AsyncConnection",),
@@ -110,7 +114,7 @@ _LAZY_EXPORTS_BY_MODULE = {
     ".protocol.history_edits": ("Backfill", "Deletion", "HistoryEdit", "Rename"),
     ".history_editor": ("AsyncHistoryEditor", "HistoryEditor"),
     ".generic": ("AsyncGenericClient", "GenericClient"),
-    ".live_query": ("LiveQuery",),
+    ".live_query": ("LiveQuery", "SubscriptionStatus"),
     ".producer": ("AsyncProducer", "Producer"),
     ".rows": ("Row",),
     ".settings": ("ClientSettings",),

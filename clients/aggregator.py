@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from os import PathLike
 from typing import Any
 
+from triplewire.broker.model import QuadCounts
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.jsap.profile import Profile
 
@@ -46,9 +47,9 @@ class Aggregator(Consumer):
         super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
         self._update_producer = Producer(self._request_builder.profile, update_id, **self._client_options)
 
-    def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""
-        self._update_producer.update(values, **bindings)
+        return self._update_producer.update(values, **bindings)
 
     def close(self) -> None:
         """Close the WebSocket and the HTTP connections."""
@@ -73,9 +74,9 @@ class AsyncAggregator(AsyncConsumer):
         super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
         self._update_producer = AsyncProducer(self._request_builder.profile, update_id, **self._client_options)
 
-    async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""
-        await self._update_producer.update(values, **bindings)
+        return await self._update_producer.update(values, **bindings)
 
     async def close(self) -> None:
         """Close the WebSocket and the HTTP connections."""

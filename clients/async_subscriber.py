@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from random import Random
 from typing import Any, Self, Unpack
 
@@ -24,6 +25,8 @@ from .settings import ClientSettings, create_reconnect_backoff
 from .sparql import as_query
 
 logger = logging.getLogger("triplewire.clients")
+
+_MAX_SYNC_WAIT_S = 5.0
 
 
 class AsyncSubscriber(AsyncClosing):
@@ -50,7 +53,7 @@ class AsyncSubscriber(AsyncClosing):
         self._failover = BrokerFailover(",".join(map(to_websocket_url, BrokerFailover(url).urls)))
         self._settings = settings or ClientSettings()
         self._protocol_session = SubscriberSession(
-            should_reconnect=self._settings.reconnect, authorization=authorization
+            should_reconnect=self._settings.reconnect, authorization=authorization, is_patient=patient
         )
         self._session_runner = SubscriberSessionRunner(
             self._protocol_session,
@@ -60,6 +63,8 @@ class AsyncSubscriber(AsyncClosing):
             on_disconnect=on_disconnect,
             on_reconnect=on_reconnect,
         )
+        self._progress_event = asyncio.Event()
+        self._session_runner.on_progress = self._progress_event.set
         self._open_lock = asyncio.Lock()
         self._wait_forever = patient
         self._websocket_reader_task: asyncio.Task[None] | None = None
@@ -119,6 +124,24 @@ class AsyncSubscriber(AsyncClosing):
         if not await self._wait_for_response(live, waiter):
             raise ConnectionLost(f"no response from {self.url} within {self._settings.timeout_s:g} s")
 
+    async def wait_for_update(self, position: str) -> None:
+        """Wait until each subscription includes an applied update, or no longer has the status `LIVE`.
+
+        Args:
+            position: The position in the update's receipt.
+        """
+        session = self._protocol_session
+        publisher = session.publisher
+        sync_id = session.request_sync(position)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0 if self._is_in_callback() else _MAX_SYNC_WAIT_S):
+                await self._send_outgoing_messages(fetch_token=False)
+                while session.is_connected and publisher.has_steps and publisher.published_sync_id < sync_id:
+                    self._progress_event.clear()
+                    await self._progress_event.wait()
+        if publisher.published_sync_id < sync_id:
+            publisher.mark_sync_overdue(sync_id)
+
     async def close(self) -> None:
         """Close the connection, which ends all subscriptions. A running callback may finish first."""
         self._session_runner.is_closed = True
@@ -167,7 +190,8 @@ class AsyncSubscriber(AsyncClosing):
 
         In a callback no token is fetched: the reader task does that after the callback has returned.
         """
-        if self._protocol_session.needs_token and fetch_token and not self._is_in_callback():
+        is_readers_turn = self._is_in_callback() or self._session_runner.is_waiting_for_token
+        if self._protocol_session.needs_token and fetch_token and not is_readers_turn:
             token = await self._protocol_session.token_source.token_async(self._protocol_session.refused_token)
             await self._session_runner.deliver_events_to_callbacks(self._protocol_session.handle_fetched_token(token))
         try:
@@ -186,6 +210,7 @@ class AsyncSubscriber(AsyncClosing):
             finally:
                 for event in self._protocol_session.fail_all_subscriptions(ConnectionLost("the subscriber was closed")):
                     event.subscription.settle(event.error)
+                self._progress_event.set()
 
     async def _call_callback_uninterrupted(self, callback: Callback, argument: Any) -> None:
         """Call a user's callback, and keep `close` from cancelling the WebSocket reader task until it returns."""

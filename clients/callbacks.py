@@ -12,13 +12,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeAlias, TypedDict
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.model import Notification, Row
+from triplewire.broker.model import BindingsDelta, Notification, Row
 
-from .live_query import LiveQuery
+from .live_query import LiveQuery, SubscriptionStatus
+from .row_order import sort_rows
 from .solutions import Solution, rows_to_solutions
 
 CallbackWithArgument: TypeAlias = "tuple[Callable[[Any], object], Any]"
@@ -30,6 +31,7 @@ class InitialResultsReceived:
 
     subscription: LiveQuery
     notification: Notification
+    keyed_delta: BindingsDelta | None = field(default=None, compare=False, repr=False)  # see `row_order.py`
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,16 @@ class ResultsChanged:
 
     subscription: LiveQuery
     notification: Notification
+    keyed_delta: BindingsDelta | None = field(default=None, compare=False, repr=False)  # see `row_order.py`
+
+
+@dataclass(frozen=True, slots=True)
+class SortKeysChanged:
+    """The event that rows have new sort keys, and that none was added or removed."""
+
+    subscription: LiveQuery
+    keyed_delta: BindingsDelta
+    has_order_changed: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +74,9 @@ class SubscriptionEnded:
     spuid: str | None
 
 
-SubscriptionEvent: TypeAlias = InitialResultsReceived | ResultsChanged | SubscriptionFailed | SubscriptionEnded
+SubscriptionEvent: TypeAlias = (
+    InitialResultsReceived | ResultsChanged | SortKeysChanged | SubscriptionFailed | SubscriptionEnded
+)
 
 
 class CallbackOptions(TypedDict, total=False):
@@ -72,6 +86,8 @@ class CallbackOptions(TypedDict, total=False):
     on_notification: Callable[[Notification], object]
     on_added: Callable[[list[Solution]], object]
     on_removed: Callable[[list[Solution]], object]
+    on_reordered: Callable[[None], object]
+    on_status_changed: Callable[[SubscriptionStatus], object]
     on_error: Callable[[Exception], object]
     on_unsubscribe: Callable[[str | None], object]
     on_disconnect: Callable[[ConnectionLost], object]
@@ -112,6 +128,12 @@ class Callbacks:
     def on_removed(self, rows: list[Solution]) -> object:
         """Handle rows that were removed from the results. This is called before `on_added`."""
 
+    def on_reordered(self, _: None) -> object:
+        """React to rows that have changed places although none was added or removed. `LiveQuery` has the new order."""
+
+    def on_status_changed(self, status: SubscriptionStatus) -> object:
+        """React to a new `LiveQuery.status`."""
+
     def on_error(self, error: Exception) -> object:
         """Handle the `BrokerRefused` or `ConnectionLost` that ended the subscription, or a callback's exception."""
 
@@ -131,11 +153,10 @@ class Callbacks:
     def select_callbacks(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield the `on_` methods to call for a subscription event, in order, each with its argument."""
         match event:
-            case InitialResultsReceived(_, notification):
-                yield (
-                    self.on_first_results,
-                    _row_counts_to_solutions(notification.delta.vars, notification.delta.added),
-                )
+            case InitialResultsReceived(_, notification, keyed_delta):
+                delta = keyed_delta or notification.delta
+                rows = sort_rows(delta.vars, delta.added)
+                yield self.on_first_results, rows_to_solutions(notification.delta.vars, rows)
             case ResultsChanged(_, notification):
                 delta = notification.delta
                 yield self.on_notification, notification
@@ -143,6 +164,8 @@ class Callbacks:
                     yield self.on_removed, _row_counts_to_solutions(delta.vars, delta.removed)
                 if delta.added:
                     yield self.on_added, _row_counts_to_solutions(delta.vars, delta.added)
+            case SortKeysChanged(has_order_changed=True):
+                yield self.on_reordered, None
             case SubscriptionFailed(_, error):
                 yield self.on_error, error
             case SubscriptionEnded(_, spuid):

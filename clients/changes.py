@@ -22,11 +22,13 @@ from .callbacks import (
     CallbackWithArgument,
     InitialResultsReceived,
     ResultsChanged,
+    SortKeysChanged,
     SubscriptionEnded,
     SubscriptionEvent,
     SubscriptionFailed,
 )
-from .live_query import CurrentResults
+from .current_results import CurrentResults
+from .row_order import remove_keys
 from .rows import Row, rows
 
 COALESCE_THRESHOLD_ROWS = 10_000
@@ -34,6 +36,8 @@ COALESCE_THRESHOLD_ROWS = 10_000
 
 class Change:
     """One change of a subscription's results: the rows that were added, removed and modified.
+
+    If rows have only changed places, all three lists are empty, and `rows` has the new order.
 
     Attributes:
         added: The added rows. In the first change, these are the initial results.
@@ -52,7 +56,7 @@ class Change:
         *,
         is_first: bool,
     ) -> None:
-        self.added: list[Row] = rows(delta.vars, delta.added.elements())
+        self.added: list[Row] = rows(delta.vars, state.list_rows() if is_first else delta.added.elements())
         self.removed: list[Row] = rows(delta.vars, delta.removed.elements())
         self.modified: list[tuple[Row, Row]] = []
         self.time = time
@@ -64,14 +68,14 @@ class Change:
 
     @property
     def rows(self) -> list[Row]:
-        """The query's complete results after this change, readable only until the next change is requested.
+        """All results after this change, in the query's order. They are readable until the next change is requested.
 
         Raises:
             RuntimeError: The next change has already been requested.
         """
         if self._current_results is None:
             raise RuntimeError("the results have changed since; read `rows` before requesting the next change")
-        return rows(self._current_results.vars, self._current_results.rows.elements())
+        return rows(self._current_results.vars, self._current_results.list_rows())
 
     def mark_superseded(self) -> None:
         """Mark this change as superseded by the next one, so that reading `rows` raises `RuntimeError` from now on."""
@@ -126,18 +130,26 @@ class SubscriptionChangeQueue(Callbacks):
             ClientError: The subscription failed.
             ValueError: A key variable is not in the results.
         """
-        while not self._unread_changes:
+        while True:
+            while self._unread_changes:
+                if (change := self._pop_change()) is not None:
+                    return change
             if self._subscription_error is not None:
                 raise self._subscription_error
             if self.is_ended:
                 return None
             self._reader_wakeup_event.clear()
             await self._reader_wakeup_event.wait()
+
+    def _pop_change(self) -> Change | None:
+        """Apply the oldest unread delta, and return it as a change. Return None if it leaves the rows as they were."""
         coalesced, time = self._unread_changes.popleft()
         self._queued_row_count -= len(coalesced)
+        delta = remove_keys(self._current_results.apply_delta(coalesced.net_delta()))
         if self._last_returned_change is not None:
+            if not delta and not self._current_results.has_order_changed:
+                return None
             self._last_returned_change.mark_superseded()
-        delta = self._current_results.apply_delta(coalesced.net_delta())
         for name in self._row_key_variables if delta.vars else ():
             if name not in delta.vars:
                 raise ValueError(
@@ -159,8 +171,10 @@ class SubscriptionChangeQueue(Callbacks):
 
     def _handle_subscription_event(self, event: SubscriptionEvent) -> None:
         match event:
-            case InitialResultsReceived(_, notification) | ResultsChanged(_, notification):
-                self._enqueue_delta(notification.delta)
+            case InitialResultsReceived(_, notification, keyed_delta) | ResultsChanged(_, notification, keyed_delta):
+                self._enqueue_delta(keyed_delta or notification.delta)
+            case SortKeysChanged(_, keyed_delta):
+                self._enqueue_delta(keyed_delta)
             case SubscriptionFailed(_, error):
                 self._subscription_error = error
             case SubscriptionEnded():

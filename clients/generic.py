@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from os import PathLike
 from typing import Any, Generic, TypeVar
 
-from triplewire.broker.model import Query
+from triplewire.broker.model import QuadCounts, Query
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import QueryResults
@@ -95,10 +95,12 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
         request = self._request_builder.build_query(query, {**(values or {}), **bindings})
         return self._sparql_client.query(request.operation, request.http_method, endpoint=request.url)
 
-    def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Send an update, given by name or as SPARQL. The values and exceptions are those of `query`."""
+    def update(
+        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> QuadCounts | None:
+        """Send an update, given by name or as SPARQL. It is retried, returns and raises like `Producer.update`."""
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
-        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return self._sparql_client.update(request.operation, request.http_method, endpoint=request.url, retry=True)
 
     def subscribe(
         self,
@@ -156,10 +158,14 @@ class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber],
         request = self._request_builder.build_query(query, {**(values or {}), **bindings})
         return await self._sparql_client.query(request.operation, request.http_method, endpoint=request.url)
 
-    async def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    async def update(
+        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> QuadCounts | None:
         """Send an update, given by name or as SPARQL. See `GenericClient.update`."""
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
-        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return await self._sparql_client.update(
+            request.operation, request.http_method, endpoint=request.url, retry=True
+        )
 
     async def subscribe(
         self,

@@ -3,81 +3,37 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Iterator
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Any, Protocol
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.model import BindingsDelta, Query, Row, SubscriptionResumePoint
+from triplewire.broker.model import Query, SubscriptionResumePoint
 
+from .current_results import CurrentResults
+from .rows import Row, rows
 from .solutions import Solution, rows_to_solutions
 
 
-class CurrentResults:
-    """The current results of a subscription: a multiset of rows, with one column for each variable in `vars`.
+class SubscriptionStatus(StrEnum):
+    """What the rows of a subscription are worth at the moment. Each status equals its name in lowercase."""
 
-    The variables of a query never change. But a broker may omit them from empty results, and another version
-    of the broker may order them differently. So rows are converted to the order that was seen first.
-    """
-
-    def __init__(self) -> None:
-        self.vars: tuple[str, ...] = ()
-        self.rows: Counter[Row] = Counter()
-
-    def apply_delta(self, delta: BindingsDelta) -> BindingsDelta:
-        """Add and remove the rows of `delta`, and return `delta` with its columns in the order of `vars`.
-
-        The cost is proportional to the size of the delta.
-        """
-        change = self._match_delta_column_order(delta)
-        self.rows.update(change.added)
-        for row, count in change.removed.items():
-            remaining = self.rows[row] - count
-            if remaining > 0:
-                self.rows[row] = remaining
-            else:
-                del self.rows[row]
-        return change
-
-    def replace_all_rows(self, initial_results: BindingsDelta) -> BindingsDelta:
-        """Replace all rows with `initial_results`, and return the rows that this added and removed."""
-        new_results = self._match_delta_column_order(initial_results)
-        difference = BindingsDelta.between(self.vars, self.rows, new_results.added)
-        # Copy the rows, because the delta belongs to the receiver of the notification.
-        self.rows = Counter(new_results.added)
-        return difference
-
-    def _match_delta_column_order(self, delta: BindingsDelta) -> BindingsDelta:
-        if delta.vars == self.vars:
-            return delta
-        if not self.rows:
-            self.vars = delta.vars or self.vars
-            return BindingsDelta(self.vars, delta.added, delta.removed)
-        self._add_variables(tuple(name for name in delta.vars if name not in self.vars))
-        source_indexes = [delta.vars.index(name) if name in delta.vars else None for name in self.vars]
-        return BindingsDelta(
-            self.vars,
-            _reorder_row_columns(delta.added, source_indexes),
-            _reorder_row_columns(delta.removed, source_indexes),
-        )
-
-    def _add_variables(self, names: tuple[str, ...]) -> None:
-        if names:
-            self.vars += names
-            unbound = (None,) * len(names)
-            self.rows = Counter({row + unbound: count for row, count in self.rows.items()})
-
-
-def _reorder_row_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Counter[Row]:
-    reordered: Counter[Row] = Counter()
-    for row, count in rows.items():
-        reordered[tuple(row[index] if index is not None else None for index in source_indexes)] += count
-    return reordered
+    LOADING = "loading"
+    """The initial results have not arrived yet."""
+    LIVE = "live"
+    """The rows are current."""
+    BEHIND = "behind"
+    """The rows may lack an update, usually because the query is being evaluated in the background."""
+    OFFLINE = "offline"
+    """The rows are the last known ones. The client is reconnecting, retrying, or getting a new token."""
+    FAILED = "failed"
+    """An error has ended the subscription."""
+    ENDED = "ended"
+    """The program has unsubscribed."""
 
 
 class SubscriptionState(Enum):
-    """The state of a subscription.
+    """The state of a subscription in the protocol.
 
     ::
 
@@ -117,6 +73,8 @@ class LiveQuery:
     Attributes:
         query: The subscribed query.
         alias: The name that the program gave the subscription, if any.
+        status: Whether the rows are current, as a `SubscriptionStatus`.
+        error: The error for which the subscription has failed or is offline, if any.
         state: Whether the subscription is waiting, live, being unsubscribed, or ended.
         spuid: The broker's ID of the subscription, which can change after reconnecting.
         sequence: The sequence number of the last notification.
@@ -126,11 +84,14 @@ class LiveQuery:
         self.query = query
         self.alias = alias
         self.callbacks = callbacks
+        self.status = SubscriptionStatus.LOADING
+        self.error: Exception | None = None
         self.state = SubscriptionState.WAITING
         self.spuid: str | None = None
         self.sequence = 0
         # The last notification before the connection was lost.
         self.resume_point: SubscriptionResumePoint | None = None
+        self.published_point: SubscriptionResumePoint | None = None  # the last notification that `results` include
         self.has_initial_results = False
         self.wire_alias = ""  # unique within the session, unlike `alias`
         self.results = CurrentResults()
@@ -143,11 +104,15 @@ class LiveQuery:
 
     @property
     def answer(self) -> list[Solution]:
-        """The current results, with all notifications so far applied."""
-        # Copy in one atomic step, because another thread may be applying a notification.
-        rows: Counter[Any] = Counter()
-        dict.update(rows, dict.copy(self.results.rows))
-        return rows_to_solutions(self.results.vars, rows.elements())
+        """The current results as RDF terms, in the order of the query's ORDER BY."""
+        current_rows = self.results.list_rows()
+        return rows_to_solutions(self.vars, current_rows)
+
+    @property
+    def rows(self) -> list[Row]:
+        """The current results with Python values, in the order of the query's ORDER BY."""
+        current_rows = self.results.list_rows()
+        return rows(self.vars, current_rows)
 
     def settle(self, error: Exception | None = None) -> bool:
         """Wake the caller that awaits the response to a subscribe or unsubscribe. Return whether one was waiting.

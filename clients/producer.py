@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from os import PathLike
 from typing import Generic, TypeVar
 
+from triplewire.broker.model import QuadCounts
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.jsap.profile import Profile
@@ -53,25 +54,31 @@ class Producer(_ProducerBase[SparqlClient], Closing):
 
     _sparql_client_class = SparqlClient
 
-    def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the update, and wait until the broker has applied it.
+
+        The update outlasts a lost connection or a restart of the broker, and is applied only once.
 
         Args:
             values: Values for the update's forced bindings.
             **bindings: More values, which override those in `values`.
 
+        Returns:
+            The numbers of added and removed quads, or None if the server does not tell them.
+
         Raises:
             ProfileError: A value is missing or invalid.
             BrokerRefused: The broker refused the update.
-            ConnectionLost: The broker is unreachable, or did not respond in time.
+            ConnectionLost: The broker was unavailable for `timeout_s`, or a response was lost and the server would not
+                recognize a retry.
         """
         request = self._request_builder.build_update(self._update_id, {**(values or {}), **bindings})
-        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return self._sparql_client.update(request.operation, request.http_method, endpoint=request.url, retry=True)
 
-    def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
+    def update_many(self, rows: Iterable[Mapping[str, object]]) -> QuadCounts | None:
         """Apply the update once for each row of values, atomically and in one request. Raises like `update`."""
         request = self._request_builder.build_bulk_update(self._update_id, rows)
-        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return self._sparql_client.update(request.operation, request.http_method, endpoint=request.url, retry=True)
 
     def close(self) -> None:
         """Close the HTTP connections."""
@@ -83,15 +90,19 @@ class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
 
     _sparql_client_class = AsyncSparqlClient
 
-    async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the update, and wait until the broker has applied it. See `Producer.update`."""
         request = self._request_builder.build_update(self._update_id, {**(values or {}), **bindings})
-        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return await self._sparql_client.update(
+            request.operation, request.http_method, endpoint=request.url, retry=True
+        )
 
-    async def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
+    async def update_many(self, rows: Iterable[Mapping[str, object]]) -> QuadCounts | None:
         """Apply the update once for each row of values, atomically and in one request."""
         request = self._request_builder.build_bulk_update(self._update_id, rows)
-        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
+        return await self._sparql_client.update(
+            request.operation, request.http_method, endpoint=request.url, retry=True
+        )
 
     async def close(self) -> None:
         """Close the HTTP connections."""

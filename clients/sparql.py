@@ -11,7 +11,7 @@ import httpx
 from pyoxigraph import Literal, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.broker.model import Bindings, Query, Update
+from triplewire.broker.model import Bindings, QuadCounts, Query, Update
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
@@ -27,6 +27,7 @@ from triplewire.clients.protocol.histories import (
 )
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.clients.protocol.retried_updates import RetriedUpdateFlows
 from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
 
@@ -67,6 +68,7 @@ class SparqlClient(Closing):
         self._endpoint_urls = EndpointUrls.from_url(url)
         self._update_url = update_url or self._endpoint_urls.update
         self._flows = SparqlRequestFlows(settings, authorization)
+        self._retried_flows = RetriedUpdateFlows(self._flows, settings)
         self._driver = HttpDriver(settings, transport=transport)
 
     def query(
@@ -146,13 +148,19 @@ class SparqlClient(Closing):
         *,
         values: VariableValues | None = None,
         endpoint: str | None = None,
-    ) -> None:
+        retry: bool = False,
+    ) -> QuadCounts | None:
         """Send an update, and wait until the broker has applied it and queued all notifications.
 
-        The update is retried only if the broker responds that it has not started it (429 or 503). The
-        arguments and exceptions are those of `query`.
+        By default, the update is retried only if the broker responds that it has not started it (429 or 503). With
+        `retry`, it also outlasts a lost connection or a restart of up to `timeout_s`, and is applied only once. The
+        other arguments and the exceptions are those of `query`.
+
+        Returns:
+            The numbers of added and removed quads, or None if the server does not tell them.
         """
-        self._driver.run_flow(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
+        flows = self._retried_flows if retry else self._flows
+        return self._driver.run_flow(flows.update(endpoint or self._update_url, as_update(update, values), method))
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
@@ -241,6 +249,7 @@ class AsyncSparqlClient(AsyncClosing):
         self._endpoint_urls = EndpointUrls.from_url(url)
         self._update_url = update_url or self._endpoint_urls.update
         self._flows = SparqlRequestFlows(settings, authorization)
+        self._retried_flows = RetriedUpdateFlows(self._flows, settings)
         self._driver = AsyncHttpDriver(settings, transport=transport)
 
     async def query(
@@ -294,9 +303,13 @@ class AsyncSparqlClient(AsyncClosing):
         *,
         values: VariableValues | None = None,
         endpoint: str | None = None,
-    ) -> None:
+        retry: bool = False,
+    ) -> QuadCounts | None:
         """Send an update, and wait until the broker has applied it. See `SparqlClient.update`."""
-        await self._driver.run_flow(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
+        flows = self._retried_flows if retry else self._flows
+        return await self._driver.run_flow(
+            flows.update(endpoint or self._update_url, as_update(update, values), method)
+        )
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""

@@ -23,6 +23,8 @@ from triplewire.broker.namespaces import XSD_STRING
 from .sort_keys import SortColumn, encode_sort_key, find_sort_columns
 
 _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
+# The column in which a decoded notification has its sort keys. No SPARQL variable has this name.
+SORT_KEY_COLUMN = "#key"
 
 # Successive small deltas repeat most of their terms: a removed row was added earlier, and several queries show the same
 # change. The cache is emptied when it is full, which costs less than tracking its use. Threads share it without a lock,
@@ -216,6 +218,8 @@ def decode_bindings(document: Any) -> Bindings:
 def decode_added_and_removed_rows(notification: dict[str, Any]) -> BindingsDelta:
     """Decode the added and removed rows of a notification. An empty object, as older brokers send, means no rows.
 
+    Sort keys become a last column, `SORT_KEY_COLUMN`.
+
     Raises:
         ProtocolError: `addedResults` or `removedResults` is missing or is not Results JSON.
     """
@@ -228,7 +232,18 @@ def decode_added_and_removed_rows(notification: dict[str, Any]) -> BindingsDelta
     added, removed = sides
     if added.vars and removed.vars and added.vars != removed.vars:
         raise ProtocolError("addedResults and removedResults must have the same head.vars")
+    if "addedKeys" in notification:
+        added = _append_sort_keys(added, notification["addedKeys"])
+        removed = _append_sort_keys(removed, notification.get("removedKeys"))
     return BindingsDelta(added.vars or removed.vars, Counter(added.rows), Counter(removed.rows))
+
+
+def _append_sort_keys(results: Bindings, keys: Any) -> Bindings:
+    try:
+        rows = tuple((*row, Literal(key)) for row, key in zip(results.rows, keys, strict=True))
+    except (TypeError, ValueError) as error:
+        raise ProtocolError("a notification with sort keys must have one for each row") from error
+    return Bindings((*results.vars, SORT_KEY_COLUMN), rows)
 
 
 def parse_results(data: bytes | str) -> Bindings:

@@ -14,12 +14,14 @@ from typing import Any, Self, TypedDict, TypeVar, Unpack
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
-from triplewire.broker.model import Query, Update
+from triplewire.broker.model import QuadCounts, Query, Update
 from triplewire.clients.application import JsapRequestBuilder, OperationWithEndpoint, combine_updates
 from triplewire.clients.async_subscriber import AsyncSubscriber
+from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.changes import Change, SubscriptionChangeQueue
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.history_editor import AsyncHistoryEditor
+from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
@@ -40,11 +42,16 @@ T = TypeVar("T")
 
 
 class Batch:
-    """A group of updates that `Connection.batch` sends as one atomic request."""
+    """A group of updates that `Connection.batch` sends as one atomic request.
+
+    Attributes:
+        counts: Once the batch is applied, what `Connection.update` would return for it.
+    """
 
     def __init__(self, application: JsapRequestBuilder) -> None:
         self._request_builder = application
         self._updates: list[OperationWithEndpoint[Update]] = []
+        self.counts: QuadCounts | None = None
 
     def add(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the batch.
@@ -146,6 +153,7 @@ class AsyncConnection(AsyncClosing):
         self._on_reconnect = on_reconnect
         self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
         self._subscription_change_queues: set[SubscriptionChangeQueue] = set()
+        self._live_query_subscribers: list[AsyncSubscriber] = []  # one entry for each query of `live`
 
     @property
     def profile(self) -> Profile:
@@ -214,12 +222,29 @@ class AsyncConnection(AsyncClosing):
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
         return self._iter_subscription_changes(request, (key,) if isinstance(key, str) else tuple(key))
 
-    async def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    @asynccontextmanager
+    async def live(
+        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> AsyncIterator[LiveQuery]:
+        """Keep the results of a query current during an `async with` block. See `Connection.live`."""
+        self.check_process()
+        request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
+        subscriber = self._get_or_create_subscriber(request.url)
+        self._live_query_subscribers.append(subscriber)  # already now: results on their way may lack the next update
+        subscription = None
+        try:
+            subscription = await subscriber.follow(request.operation, None, Callbacks())
+            yield subscription
+        finally:
+            self._live_query_subscribers.remove(subscriber)
+            await self._unsubscribe(subscriber, subscription)
+
+    async def update(
+        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> QuadCounts | None:
         """Send an update, and wait until the broker has applied it. See `Connection.update`."""
         self.check_process()
-        await self._update_sender.send_update_and_wait(
-            self._request_builder.build_update(update, {**(values or {}), **bindings})
-        )
+        return await self._apply_update(self._request_builder.build_update(update, {**(values or {}), **bindings}))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Queue an update to be sent in the background, without waiting for the broker. See `Connection.send`."""
@@ -241,7 +266,7 @@ class AsyncConnection(AsyncClosing):
         """Send the updates of a batch as one request, and wait until the broker has applied them."""
         self.check_process()
         if (combined := batch.whole()) is not None:
-            await self._update_sender.send_update_and_wait(combined)
+            batch.counts = await self._apply_update(combined)
 
     async def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
@@ -309,19 +334,29 @@ class AsyncConnection(AsyncClosing):
                     raise
             await asyncio.sleep(delay_s)
 
-    async def _iter_subscription_changes(
-        self, request: OperationWithEndpoint[Query], key: tuple[str, ...]
-    ) -> AsyncGenerator[Change]:
-        if request.url not in self._subscribers_by_url:
-            self._subscribers_by_url[request.url] = self._create_subscriber(
-                self._failover.urls_at_all_brokers(request.url),
+    async def _apply_update(self, update: OperationWithEndpoint[Update]) -> QuadCounts | None:
+        receipt = await self._update_sender.send_update_and_wait(update)
+        if receipt.position is not None:
+            for subscriber in set(self._live_query_subscribers):
+                await subscriber.wait_for_update(receipt.position)
+        return receipt.counts
+
+    def _get_or_create_subscriber(self, url: str) -> AsyncSubscriber:
+        if url not in self._subscribers_by_url:
+            self._subscribers_by_url[url] = self._create_subscriber(
+                self._failover.urls_at_all_brokers(url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,
                 on_disconnect=self._on_disconnect,
                 on_reconnect=self._on_reconnect,
             )
-        subscriber = self._subscribers_by_url[request.url]
+        return self._subscribers_by_url[url]
+
+    async def _iter_subscription_changes(
+        self, request: OperationWithEndpoint[Query], key: tuple[str, ...]
+    ) -> AsyncGenerator[Change]:
+        subscriber = self._get_or_create_subscriber(request.url)
         change_queue = SubscriptionChangeQueue(key)
         self._subscription_change_queues.add(change_queue)
         subscription = None
@@ -335,9 +370,12 @@ class AsyncConnection(AsyncClosing):
                 raise
         finally:
             self._subscription_change_queues.discard(change_queue)
-            if subscription is not None and not self.is_inherited:
-                with suppress(ConnectionLost):
-                    await subscriber.unsubscribe(subscription, wait=False)
+            await self._unsubscribe(subscriber, subscription)
+
+    async def _unsubscribe(self, subscriber: AsyncSubscriber, subscription: LiveQuery | None) -> None:
+        if subscription is not None and not self.is_inherited:
+            with suppress(ConnectionLost):
+                await subscriber.unsubscribe(subscription, wait=False)
 
 
 def create_profile_for_url(url: str) -> Profile:

@@ -8,8 +8,10 @@ from contextlib import contextmanager, suppress
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
+from triplewire.broker.model import QuadCounts
 from triplewire.clients.changes import Change
 from triplewire.clients.history_editor import HistoryEditor
+from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.histories import History, Period, PointOptions
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
@@ -121,22 +123,49 @@ class Connection(Closing):
         changes = self._async_connection.follow(query, values, key=key, **bindings)
         return _iter_result_changes_blocking(self._async_connection, changes)
 
-    def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+    @contextmanager
+    def live(
+        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> Iterator[LiveQuery]:
+        """Keep the results of a query current during a `with` block. Waits and raises like `follow`.
+
+        Args:
+            query: The name of a query in the profile, or SPARQL text.
+            values: Values for the query's variables.
+            **bindings: More values, which override those in `values`.
+
+        Yields:
+            The subscription, whose `rows` and `status` any thread may read.
+        """
+        context = self._async_connection.live(query, values, **bindings)
+        subscription = SHARED_EVENT_LOOP_THREAD.run(context.__aenter__())
+        try:
+            yield subscription
+        finally:
+            SHARED_EVENT_LOOP_THREAD.run(context.__aexit__(None, None, None))
+
+    def update(
+        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
+    ) -> QuadCounts | None:
         """Send an update, and wait until the broker has applied it.
 
         While the broker is unavailable, this keeps waiting. Updates are applied in order and exactly once.
+        Afterwards, each query of `live` includes the update, unless its status says that it is not current.
 
         Args:
             update: The name of an update in the profile, or SPARQL text.
             values: Values for the update's variables.
             **bindings: More values, which override those in `values`.
 
+        Returns:
+            The numbers of added and removed quads, or None if the server does not tell them.
+
         Raises:
             ProfileError: A value is missing or invalid.
             BrokerRefused: The broker refused the update, and nothing has changed.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.update(update, values, **bindings))
+        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.update(update, values, **bindings))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Queue an update in the outbox, to be sent in the background, and return immediately.

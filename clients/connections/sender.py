@@ -28,8 +28,10 @@ from triplewire.clients.protocol.delivery import (
 from triplewire.clients.protocol.flows import (
     HttpReply,
     SparqlRequestFlows,
+    UpdateReceipt,
     build_update_request,
     parse_error_response,
+    parse_update_receipt,
 )
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
@@ -65,7 +67,7 @@ class UpdateOutboxSender:
         self._failover = failover
         self._find_query_url = find_query_url
         # Each entry also has the update's URL.
-        self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[None]]] = {}
+        self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[UpdateReceipt]]] = {}
         self._in_flight_sequence_number: int | None = None
         self._updates_queued_event = asyncio.Event()
         self._outbox_empty_event = asyncio.Event()
@@ -92,8 +94,8 @@ class UpdateOutboxSender:
         if self._sending_task is None:
             self._sending_task = asyncio.create_task(self._send_updates_forever(), name="triplewire-outbox")
 
-    async def send_update_and_wait(self, update: OperationWithEndpoint[Update]) -> None:
-        """Add an update to the outbox, and wait until the broker has applied it.
+    async def send_update_and_wait(self, update: OperationWithEndpoint[Update]) -> UpdateReceipt:
+        """Add an update to the outbox, and return its receipt when the broker has applied it.
 
         If the caller is cancelled before the first attempt, the update is not sent.
 
@@ -102,10 +104,10 @@ class UpdateOutboxSender:
             OutboxFull: The outbox has no room for the update.
         """
         number = self.enqueue_update(update)
-        result = asyncio.get_running_loop().create_future()
+        result: asyncio.Future[UpdateReceipt] = asyncio.get_running_loop().create_future()
         self._waiting_callers_by_update_number[number] = update.url, result
         try:
-            await result
+            return await result
         except asyncio.CancelledError:
             if self._in_flight_sequence_number != number and not self._is_closed:
                 self._outbox.remove(number)
@@ -163,23 +165,22 @@ class UpdateOutboxSender:
         self._in_flight_sequence_number = None
         self._outbox.remove(queued.sequence_number)
 
-    async def _send_update_with_retries(self, queued: QueuedUpdate) -> Exception | None:
-        """Send an update until it is applied, is refused, or has timed out too often. Return the error, or None.
+    async def _send_update_with_retries(self, queued: QueuedUpdate) -> UpdateReceipt | Exception:
+        """Send an update until it is applied, is refused, or has timed out too often. Return its receipt or error.
 
         If the broker denies the client access, the retries end only if a caller is waiting for the update.
         """
         backoff = create_reconnect_backoff(self._settings)
         timeouts, logged_verdict = 0, None
         while True:
-            verdict, error = await self._send_update_once(queued.update)
+            verdict, outcome = await self._send_update_once(queued.update)
+            if isinstance(outcome, UpdateReceipt):
+                return outcome
+            error = outcome
             timeouts += verdict is UpdateDeliveryOutcome.TIMED_OUT
             # An update that always takes too long would hold up all others forever
-            if (
-                verdict in {UpdateDeliveryOutcome.APPLIED, UpdateDeliveryOutcome.REFUSED}
-                or timeouts > self._settings.retries
-            ):
+            if verdict is UpdateDeliveryOutcome.REFUSED or timeouts > self._settings.retries:
                 return error
-            assert error is not None
             if verdict is UpdateDeliveryOutcome.DENIED:
                 if queued.sequence_number in self._waiting_callers_by_update_number:
                     return error
@@ -197,7 +198,7 @@ class UpdateOutboxSender:
 
     async def _send_update_once(
         self, update: OperationWithEndpoint[Update]
-    ) -> tuple[UpdateDeliveryOutcome, Exception | None]:
+    ) -> tuple[UpdateDeliveryOutcome, UpdateReceipt | Exception]:
         url = self._failover.url_at_current_broker(update.url)
         try:
             call = build_update_request(url, update.operation, update.http_method)
@@ -209,7 +210,9 @@ class UpdateOutboxSender:
             return verdict, BrokerMisbehaved(
                 f"the response from {url} is not the broker's: {parse_error_response(reply)}"
             )
-        return verdict, None if verdict is UpdateDeliveryOutcome.APPLIED else parse_error_response(reply)
+        if verdict is UpdateDeliveryOutcome.APPLIED:
+            return verdict, parse_update_receipt(reply)
+        return verdict, parse_error_response(reply)
 
     async def _classify_response(self, url: str, reply: HttpReply) -> UpdateDeliveryOutcome:
         verdict = classify_update_response(reply)
@@ -236,19 +239,19 @@ class UpdateOutboxSender:
                 self._outbox.remove(number)
                 result.set_exception(error)
 
-    def _report_update_outcome(self, queued: QueuedUpdate, error: Exception | None) -> None:
-        """Wake the caller that waits for an update, raising `error` in it if there is one.
+    def _report_update_outcome(self, queued: QueuedUpdate, outcome: UpdateReceipt | Exception) -> None:
+        """Wake the caller that waits for an update, with its receipt or its error.
 
         If no caller waits, log a refusal and call `on_refused`.
         """
         _, result = self._waiting_callers_by_update_number.get(queued.sequence_number, ("", None))
         if result is not None and not result.done():
-            result.set_result(None) if error is None else result.set_exception(error)
-        elif isinstance(error, ClientError):
-            logger.error("an update was refused: %s", error)
+            result.set_exception(outcome) if isinstance(outcome, Exception) else result.set_result(outcome)
+        elif isinstance(outcome, ClientError):
+            logger.error("an update was refused: %s", outcome)
             if self._on_refused is not None:
                 callback = asyncio.create_task(
-                    _call_update_refused_callback(self._on_refused, queued.update.operation, error)
+                    _call_update_refused_callback(self._on_refused, queued.update.operation, outcome)
                 )
                 self._refusal_callback_tasks.add(callback)
                 callback.add_done_callback(self._refusal_callback_tasks.discard)

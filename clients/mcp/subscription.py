@@ -271,7 +271,7 @@ class McpSubscription(Callbacks):
     def _build_current_results_json(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
         count = self._count_result_rows()
         row_limit = min(max_rows, self._limits.rows)
-        all_rows = () if self.broker_subscription is None else self.broker_subscription.results.rows.elements()
+        all_rows = () if self.broker_subscription is None else self.broker_subscription.results.list_rows()
         included_rows, _ = take_rows_within_limits(map(format_row, all_rows), row_limit, max_bytes)
         document: dict[str, Any] = {"rows": included_rows, "count": count}
         if len(included_rows) < count:

@@ -107,6 +107,7 @@ class NotebookSubscriptionState:
         return {
             "on_first_results": self._on_initial_results,
             "on_notification": self._on_notification,
+            "on_reordered": lambda _: self._record_new_order(),
             "on_error": self._on_error,
             "on_unsubscribe": lambda _: self.close(),
         }
@@ -182,6 +183,10 @@ class NotebookSubscriptionState:
             self._notify_waiting_threads()
         if exceeds_limit:
             self.close_subscriber()
+
+    def _record_new_order(self) -> None:
+        with self._state_change_condition:
+            self._notify_waiting_threads()
 
     def _on_error(self, error: Exception) -> None:
         with self._state_change_condition:

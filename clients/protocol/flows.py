@@ -16,13 +16,13 @@ import json
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import urlencode
 
 from pyoxigraph import RdfFormat, Triple, parse
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
-from triplewire.broker.model import Bindings, Query, Update
+from triplewire.broker.model import Bindings, QuadCounts, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, bare_media_type
 from triplewire.broker.wire.results import parse_results
@@ -50,6 +50,17 @@ class Method(Enum):
     POST = "POST"
     URL_ENCODED_POST = "URL_ENCODED_POST"
     GET = "GET"
+
+
+class UpdateReceipt(NamedTuple):
+    """What a broker says about an applied update: its counts, and the position for a sync request. None is unknown."""
+
+    counts: QuadCounts | None = None
+    position: str | None = None
+
+
+class ConnectFailed(ConnectionLost):
+    """No connection could be opened, so the request was not sent."""
 
 
 class ConnectionDropped(ConnectionLost):
@@ -182,9 +193,10 @@ class SparqlRequestFlows(HttpRequestFlows):
         call = build_query_request(url, query, method, streamed=True)
         return (yield from self.request_or_raise(call, accept))
 
-    def update(self, url: str, update: Update, method: Method = Method.POST) -> HttpFlow[None]:
-        """Send an update. The flow ends when the broker has applied it and notified its subscribers."""
-        yield from self._write(build_update_request(url, update, method))
+    def update(self, url: str, update: Update, method: Method = Method.POST) -> HttpFlow[QuadCounts | None]:
+        """Send an update, and return its counts, if the server tells them, when it has been applied."""
+        reply = yield from self._write(build_update_request(url, update, method))
+        return parse_update_receipt(reply).counts
 
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> HttpFlow[None]:
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
@@ -192,10 +204,11 @@ class SparqlRequestFlows(HttpRequestFlows):
         call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
         yield from self._write(call)
 
-    def _write(self, call: HttpRequestStep) -> HttpFlow[None]:
+    def _write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
         reply = yield from self.request_or_raise(call, "application/json")
         if (count := reply.headers.get("triplewire-expired", "")).isdecimal():
             self.expired_time_count += int(count)
+        return reply
 
 
 def create_retry_backoff(settings: ClientSettings) -> Backoff:
@@ -260,12 +273,24 @@ def build_update_request(url: str, update: Update, method: Method) -> HttpReques
         *(("using-graph-uri", graph) for graph in update.using_graphs),
         *(("using-named-graph-uri", graph) for graph in update.using_named_graphs),
     )
-    headers = {"idempotency-key": update.idempotency_key} if update.idempotency_key else {}
+    headers = {"prefer": "receipt"}  # other servers ignore an unknown preference, but may refuse a URL parameter
+    if update.idempotency_key:
+        headers["idempotency-key"] = update.idempotency_key
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("update", update.sparql), *graphs)).encode()
         return HttpRequestStep("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
     headers |= {"content-type": "application/sparql-update"}
     return HttpRequestStep("POST", url, graphs, headers, update.sparql.encode())
+
+
+def parse_update_receipt(reply: HttpReply) -> UpdateReceipt:
+    """Return the receipt in the response to an update. It is empty for older brokers and other servers."""
+    try:
+        receipt = json.loads(reply.body)["receipt"]
+        counts = None if receipt["added"] is None else QuadCounts(int(receipt["added"]), int(receipt["removed"]))
+        return UpdateReceipt(counts, str(receipt["position"]))
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+        return UpdateReceipt()
 
 
 def parse_query_response(reply: HttpReply) -> QueryResults:

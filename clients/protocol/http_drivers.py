@@ -14,7 +14,7 @@ from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
 from .authorization import BearerToken, FetchTokenStep
-from .flows import ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, SleepStep
+from .flows import ConnectFailed, ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, SleepStep
 
 T = TypeVar("T")
 
@@ -187,7 +187,7 @@ def convert_httpx_response(response: httpx.Response, body: bytes = b"", *, strea
 def translate_httpx_error(error: httpx.HTTPError, url: str) -> ClientError:
     """Translate an httpx exception to the corresponding `ClientError`."""
     if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
-        return ConnectionLost(f"can't reach {url}: {format_reason(error)}")
+        return ConnectFailed(f"can't reach {url}: {format_reason(error)}")
     if isinstance(error, httpx.TimeoutException):
         return ConnectionLost(f"no response from {url} in time")
     if isinstance(error, httpx.NetworkError | httpx.RemoteProtocolError):

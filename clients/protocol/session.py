@@ -5,8 +5,8 @@ A session outlives its connections. The runner calls `handle_connected`, `handle
 messages to send on the current connection.
 
 The invariant: for each subscription, the initial results plus all reported changes equal the broker's results
-as of the last message received. After reconnecting, the session sends the last sequence number that it
-received, and the broker responds with all missed changes as one notification. A broker that cannot resume
+as of the last published step (`steps.py`). After reconnecting, the session sends the last sequence number that it
+published, and the broker responds with all missed changes as one notification. A broker that cannot resume
 sends new initial results, and the session reports their difference from the current results.
 
 The session chooses a unique *wire alias* for each subscription, so that it can match responses to requests
@@ -23,13 +23,21 @@ and a broker disconnects a client that subscribes faster than it reads.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import count
 
-from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, ProtocolError
+from triplewire.broker.errors import (
+    BrokerMisbehaved,
+    ConnectionLost,
+    Forbidden,
+    ProtocolError,
+    SubscriptionEvaluationFailed,
+)
 from triplewire.broker.model import Failure, Notification, Query, SubscriptionResumePoint, Unsubscribed
 from triplewire.broker.wire.subscribe import (
+    CancelMessage,
+    StepMessage,
     SubscribeMessage,
+    SyncMessage,
     TokenRenewedMessage,
     UnsubscribeMessage,
     decode_broker_message,
@@ -38,13 +46,11 @@ from triplewire.broker.wire.subscribe import (
 )
 from triplewire.clients.callbacks import (
     Callbacks,
-    InitialResultsReceived,
-    ResultsChanged,
     SubscriptionEnded,
     SubscriptionEvent,
     SubscriptionFailed,
 )
-from triplewire.clients.live_query import LiveQuery, SubscriptionState
+from triplewire.clients.live_query import LiveQuery, SubscriptionState, SubscriptionStatus
 
 from .authorization import (
     RENEWAL_REQUEST_ALIAS,
@@ -54,14 +60,12 @@ from .authorization import (
     TokenSource,
     as_token_source,
 )
+from .retry_policy import SubscribeRetryPolicy
+from .steps import StepPublisher
 
 MAX_SUBSCRIBES_IN_FLIGHT = 64
 # The alias of unsubscribe requests for replaced subscriptions. Their responses are ignored.
 STALE_UNSUBSCRIBE_REQUEST_ALIAS = "left#"
-
-_BROKER_BUSY_STATUSES = {429, 503, 504}
-# On a WebSocket, SEPA sends too_many_requests with status 500, so the error code counts as well.
-_BROKER_BUSY_ERROR_CODES = {"too_many_requests", "overloaded", "shutting_down", "timeout"}
 
 
 class SubscriberSession:
@@ -73,6 +77,7 @@ class SubscriberSession:
         should_reconnect: bool = True,
         authorization: Authorization | None = None,
         max_in_flight: int = MAX_SUBSCRIBES_IN_FLIGHT,
+        is_patient: bool = False,
     ) -> None:
         self.should_reconnect = should_reconnect
         self.is_connected = False
@@ -95,6 +100,8 @@ class SubscriberSession:
         self._subscribes_to_retry: dict[str, LiveQuery] = {}
         self._outgoing_messages: list[str] = []
         self._alias_suffix_counter = count(1)
+        self._retry_policy = SubscribeRetryPolicy(should_restore=should_reconnect, is_patient=is_patient)
+        self.publisher = StepPublisher(self._subscriptions_by_alias.values())
 
     def subscribe(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
         """Create a subscription, and request it now or as soon as there is a connection."""
@@ -124,10 +131,20 @@ class SubscriberSession:
             return [self._end_subscription(subscription)]
         if subscription.state is SubscriptionState.LIVE:
             self._send_unsubscribe(subscription)
+        elif self.publisher.has_steps:
+            self._send_cancel(subscription)
+        self.publisher.discard(subscription)
         self._finish_subscribe_and_send_next(subscription)
         # If the initial results have not arrived yet, the unsubscribe request waits for the ID that they carry.
         subscription.state = SubscriptionState.UNSUBSCRIBING
         return []
+
+    def request_sync(self, position: str) -> int:
+        """Ask for a step that includes the update whose receipt has this position. Return the ID of the request."""
+        request = self.publisher.last_sync = SyncMessage(self.publisher.last_sync.sync_id + 1, position)
+        if self.publisher.has_steps:
+            self._outgoing_messages.append(encode_client_message(request))
+        return request.sync_id
 
     def discard_unsent_subscription(self, subscription: LiveQuery) -> None:
         """Remove a subscription whose subscribe request could not be sent, without notifying its callbacks.
@@ -157,6 +174,7 @@ class SubscriberSession:
         """Prepare the subscriptions to resume after a lost connection, or fail them if reconnecting is disabled."""
         self.is_connected = False
         self._token_state.reset()
+        self.publisher.handle_disconnected()
         self._subscriptions_by_id.clear()
         self._outgoing_messages.clear()
         events: list[SubscriptionEvent] = []
@@ -165,10 +183,11 @@ class SubscriberSession:
                 events.append(self._end_subscription(subscription))
             elif self.should_reconnect:
                 if subscription.state is SubscriptionState.LIVE and subscription.spuid is not None:
-                    subscription.resume_point = SubscriptionResumePoint(subscription.spuid, subscription.sequence)
+                    subscription.resume_point = subscription.published_point
                 if not self._can_resume_subscriptions:
                     subscription.resume_point = None
                 subscription.state = SubscriptionState.WAITING
+                subscription.error = error
             else:
                 events.append(self._fail_subscription(subscription, error))
         return events
@@ -189,11 +208,11 @@ class SubscriberSession:
 
     @property
     def has_subscribes_to_retry(self) -> bool:
-        """Whether the broker was too busy to restore a subscription, so that its request must be retried later."""
+        """Whether a subscription has had a passing error, so that its request must be retried later."""
         return bool(self._subscribes_to_retry)
 
     def retry_subscribe_requests(self) -> None:
-        """Request again the subscriptions that the broker was too busy for."""
+        """Request again the subscriptions that have had a passing error."""
         postponed = self._subscribes_to_retry
         self._subscribes_to_retry = {}
         for subscription in postponed.values():
@@ -291,10 +310,22 @@ class SubscriberSession:
                 return [self._end_subscription(subscription)] if subscription is not None else []
             case TokenRenewedMessage():
                 self._token_state.confirm_renewal()
-                self._subscriptions_awaiting_token.clear()
-                return []
+                paused = self._subscriptions_awaiting_token
+                self._subscriptions_awaiting_token = {}
+                return [event for item in paused.values() for event in self.publisher.receive(item, None)]
+            case StepMessage():
+                return self._handle_step(message)
             case Failure():
                 return self._handle_error_message(message)
+
+    def _handle_step(self, step: StepMessage) -> list[SubscriptionEvent]:
+        if not self.publisher.has_steps:  # only now is it known that the broker accepts these requests
+            for subscription in self._subscriptions_by_alias.values():
+                if subscription.state is SubscriptionState.UNSUBSCRIBING:
+                    self._send_cancel(subscription)
+            if self.publisher.published_sync_id < self.publisher.last_sync.sync_id:
+                self._outgoing_messages.append(encode_client_message(self.publisher.last_sync))
+        return self.publisher.end_step(step)
 
     def _handle_notification(self, message: Notification) -> list[SubscriptionEvent]:
         subscription = self._subscriptions_by_id.get(message.spuid)
@@ -313,7 +344,8 @@ class SubscriberSession:
         self._aliases_retried_with_new_token.discard(subscription.wire_alias)
         self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
         self._finish_subscribe_and_send_next(subscription)
-        return self._apply_notification(subscription, message)
+        self._retry_policy.forget(subscription)
+        return self.publisher.receive(subscription, message)
 
     def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:
         """Return the subscription whose subscribe request a notification answers, and record the ID the broker gave it.
@@ -331,22 +363,6 @@ class SubscriberSession:
         self._subscriptions_by_id[message.spuid] = subscription
         return subscription
 
-    def _apply_notification(self, subscription: LiveQuery, message: Notification) -> list[SubscriptionEvent]:
-        subscription.sequence = message.sequence
-        if not subscription.has_initial_results:
-            subscription.has_initial_results = True
-            change = subscription.results.apply_delta(message.delta)
-            return [InitialResultsReceived(subscription, replace(message, alias=subscription.alias, delta=change))]
-        # Sequence 0 means new initial results: the broker could not resume the subscription.
-        change = (
-            subscription.results.apply_delta(message.delta)
-            if message.sequence
-            else subscription.results.replace_all_rows(message.delta)
-        )
-        return (
-            [ResultsChanged(subscription, replace(message, alias=subscription.alias, delta=change))] if change else []
-        )
-
     def _handle_error_message(self, failure: Failure) -> list[SubscriptionEvent]:
         has_no_id = failure.alias is None and failure.spuid is None
         if failure.alias == RENEWAL_REQUEST_ALIAS or (self._token_state.expects_renewal_response and has_no_id):
@@ -360,21 +376,23 @@ class SubscriberSession:
             return []
         if subscription.state is SubscriptionState.UNSUBSCRIBING:
             return [self._end_subscription(subscription)]
-        if (
-            subscription.state is SubscriptionState.WAITING
-            and subscription.has_initial_results
-            and _is_broker_busy_error(failure)
-        ):
+        error = failure_to_exception(failure)
+        if not self._retry_policy.should_retry(subscription, failure):
+            return [self._fail_subscription(subscription, error)]
+        subscription.error = error
+        self._prepare_new_subscribe(subscription)
+        self._finish_subscribe_and_send_next(subscription)
+        if failure.code == Forbidden.code:  # the rights have changed, and waiting would not help
+            self._queue_subscribe(subscription)
+        else:
             self._subscribes_to_retry[subscription.wire_alias] = subscription
-            self._finish_subscribe_and_send_next(subscription)
-            return []
-        return [self._fail_subscription(subscription, failure_to_exception(failure))]
+        return []
 
     def _retry_with_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
         """Make a subscription that got a 401 wait for a new bearer token. Return False if a new token cannot help."""
         self._last_token_refusal = failure
         if subscription.state is SubscriptionState.LIVE:
-            return self._token_state.is_authenticated and self._suspend_until_new_token(subscription)
+            return self._token_state.is_authenticated and self._suspend_until_new_token(subscription, failure)
         if subscription.state is SubscriptionState.UNSUBSCRIBING and failure.spuid is not None:
             return True  # the response to the unsubscribe request is still to come
         if subscription.state is SubscriptionState.UNSUBSCRIBING and subscription.spuid is None:
@@ -391,9 +409,11 @@ class SubscriberSession:
         self._finish_subscribe_and_send_next(subscription)
         return True
 
-    def _suspend_until_new_token(self, subscription: LiveQuery) -> bool:
-        if subscription.wire_alias in self._subscriptions_awaiting_token:
-            # A second 401 means that the broker has dropped the subscription.
+    def _suspend_until_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
+        subscription.error = failure_to_exception(failure)
+        self.publisher.mark_offline(subscription)
+        is_second_error = subscription.wire_alias in self._subscriptions_awaiting_token
+        if is_second_error or failure.code == SubscriptionEvaluationFailed.code:  # the broker has dropped it
             self._resubscribe_with_new_ids([subscription])
         else:
             self._subscriptions_awaiting_token[subscription.wire_alias] = subscription
@@ -432,12 +452,20 @@ class SubscriberSession:
             self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
             if subscription.state is not SubscriptionState.LIVE or subscription.spuid is None:
                 continue
-            self._subscriptions_by_id.pop(subscription.spuid, None)
             self._old_ids_to_unsubscribe.append(subscription.spuid)
-            subscription.state = SubscriptionState.WAITING
-            subscription.resume_point = None
+            self._prepare_new_subscribe(subscription)
             self._queue_subscribe(subscription)
         self._unsubscribe_old_subscription_ids()
+
+    def _prepare_new_subscribe(self, subscription: LiveQuery) -> None:
+        """Forget the ID that the broker gave a subscription, and keep its rows until new results arrive."""
+        if subscription.state is SubscriptionState.LIVE:
+            self._subscriptions_by_id.pop(subscription.spuid or "", None)
+            self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
+            subscription.state = SubscriptionState.WAITING
+            subscription.resume_point = subscription.published_point = None
+        self.publisher.discard(subscription)
+        self.publisher.mark_offline(subscription)
 
     def _unsubscribe_old_subscription_ids(self) -> None:
         while self._old_ids_to_unsubscribe:
@@ -493,7 +521,13 @@ class SubscriberSession:
             subscription = self._queued_subscribes.pop(wire_alias)
             self._subscribes_in_flight[wire_alias] = token.text
             message = SubscribeMessage(
-                subscription.query, wire_alias, token.text, self.should_reconnect, subscription.resume_point
+                subscription.query,
+                wire_alias,
+                token.text,
+                self.should_reconnect,
+                subscription.resume_point,
+                wants_order=True,
+                wants_steps=True,
             )
             self._outgoing_messages.append(encode_client_message(message))
 
@@ -501,6 +535,9 @@ class SubscriberSession:
         """Stop counting a subscribe request against the limit of unanswered ones, and send the next queued request."""
         self._subscribes_in_flight.pop(subscription.wire_alias, None)
         self._send_queued_subscribes()
+
+    def _send_cancel(self, subscription: LiveQuery) -> None:
+        self._outgoing_messages.append(encode_client_message(CancelMessage(subscription.wire_alias)))
 
     def _send_unsubscribe(self, subscription: LiveQuery) -> None:
         assert subscription.spuid is not None
@@ -526,14 +563,19 @@ class SubscriberSession:
 
     def _end_subscription(self, subscription: LiveQuery) -> SubscriptionEnded:
         self._remove_subscription(subscription)
+        self.publisher.set_status(subscription, SubscriptionStatus.ENDED)
         return SubscriptionEnded(subscription, subscription.spuid)
 
     def _fail_subscription(self, subscription: LiveQuery, error: Exception) -> SubscriptionFailed:
         self._remove_subscription(subscription)
+        subscription.error = error
+        self.publisher.set_status(subscription, SubscriptionStatus.FAILED)
         return SubscriptionFailed(subscription, error)
 
     def _remove_subscription(self, subscription: LiveQuery) -> None:
         subscription.state = SubscriptionState.ENDED
+        self.publisher.discard(subscription)
+        self._retry_policy.forget(subscription)
         self._subscriptions_by_alias.pop(subscription.wire_alias, None)
         if subscription.spuid is not None:
             self._subscriptions_by_id.pop(subscription.spuid, None)
@@ -557,7 +599,3 @@ def _is_error_for_old_subscription_id(subscription: LiveQuery, failure: Failure)
         and subscription.state is SubscriptionState.WAITING
         and failure.spuid not in {None, resumed_spuid}
     )
-
-
-def _is_broker_busy_error(failure: Failure) -> bool:
-    return failure.status in _BROKER_BUSY_STATUSES or failure.code in _BROKER_BUSY_ERROR_CODES

@@ -26,7 +26,8 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost, format_reason
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.clients.callbacks import Callbacks, SubscriptionEvent, SubscriptionFailed
+from triplewire.clients.callbacks import Callbacks, SubscriptionEnded, SubscriptionEvent, SubscriptionFailed
+from triplewire.clients.live_query import SubscriptionState
 
 from .session import SubscriberSession
 from .websocket import MessageSocket
@@ -37,6 +38,11 @@ Callback: TypeAlias = Callable[[Any], object]
 
 # A broker that supports token renewal responds immediately.
 _TOKEN_RENEWAL_TIMEOUT_S = 10.0
+# A token function may return a refused token while another thread gets the next one.
+_MAX_TOKEN_REFRESH_S = 10.0
+_TOKEN_POLL_INTERVAL_S = 0.25
+# After reconnecting, restored subscriptions wait this long for the others, so that all change in one step.
+_MAX_HOLD_S = 2.0
 _TOKEN_REDACTION_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
 # These do nothing, so they are skipped: for a blocking subscriber each call costs two thread switches.
 _NO_OP_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
@@ -45,10 +51,11 @@ _NO_OP_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() i
 class _SessionTimerKind(Enum):
     """The purpose of a timer that runs while the WebSocket is open, such as renewing the token or retrying."""
 
-    RETRY_SUBSCRIBES = auto()  # those that the broker was too busy for
+    RETRY_SUBSCRIBES = auto()  # those that have had a passing error
     RETRY_TOKEN_FETCH = auto()
     RENEW_TOKEN = auto()
     RENEWAL_TIMEOUT = auto()
+    STOP_HOLDING = auto()
 
 
 class SubscriberSessionRunner:
@@ -88,6 +95,13 @@ class SubscriberSessionRunner:
         self._sleep = sleep
         self._monotonic_clock = monotonic_clock
         self._deadlines_by_timer: dict[_SessionTimerKind, float] = {}
+        self._token_refresh_deadline: float | None = None
+        self.on_progress: Callable[[], object] = lambda: None  # called after each message, timer and lost connection
+
+    @property
+    def is_waiting_for_token(self) -> bool:
+        """Whether a timer will try again to get a token."""
+        return _SessionTimerKind.RETRY_TOKEN_FETCH in self._deadlines_by_timer
 
     async def connect(self) -> None:
         """Open a WebSocket, or raise `ConnectionLost`."""
@@ -109,6 +123,7 @@ class SubscriberSessionRunner:
                 return
             logger.warning("connection lost: %s", error)
             events = self._session.handle_disconnected(error)
+            self.on_progress()
             await self.close_socket()
             await self._call_callback_logging_errors(self._on_disconnect, error)
             for subscription in self._session.subscriptions:
@@ -116,6 +131,7 @@ class SubscriberSessionRunner:
                     subscription.callbacks.on_disconnect, error, subscription.callbacks.on_error
                 )
             await self.deliver_events_to_callbacks(events)
+            await self._report_status_changes()
             if self.is_closed or not self._session.should_reconnect:
                 return
             # Only a lasting connection resets the delay, because a broker may accept connections just to drop them.
@@ -148,6 +164,7 @@ class SubscriberSessionRunner:
 
     async def deliver_events_to_callbacks(self, events: Iterable[SubscriptionEvent]) -> None:
         """Call the callbacks of each event in order, then wake any waiting `subscribe` or `unsubscribe`."""
+        self.on_progress()
         for event in events:
             subscription = event.subscription
             if self.is_closed:
@@ -155,6 +172,9 @@ class SubscriberSessionRunner:
                 continue
             if isinstance(event, SubscriptionFailed) and subscription.settle(event.error):
                 continue  # the waiting caller raises the error, so `on_error` is not called
+            is_ending = subscription.state in {SubscriptionState.UNSUBSCRIBING, SubscriptionState.ENDED}
+            if is_ending and not isinstance(event, SubscriptionFailed | SubscriptionEnded):
+                continue  # an earlier callback of this step has unsubscribed
             # An exception in `on_error` is not passed to `on_error` again.
             on_error = None if isinstance(event, SubscriptionFailed) else subscription.callbacks.on_error
             # An application's handler may implement or override the method under its older name.
@@ -162,6 +182,12 @@ class SubscriberSessionRunner:
             for callback, argument in select_callbacks(event):
                 await self._call_callback_logging_errors(callback, argument, on_error)
             subscription.settle()
+
+    async def _report_status_changes(self) -> None:
+        for subscription, status in self._session.publisher.pop_status_changes():
+            # A handler that was written for an earlier version lacks the method.
+            if (callback := getattr(subscription.callbacks, "on_status_changed", None)) is not None:
+                await self._call_callback_logging_errors(callback, status, subscription.callbacks.on_error)
 
     async def _call_callback_logging_errors(
         self, callback: Callback, argument: Any, on_error: Callback | None = None
@@ -195,13 +221,16 @@ class SubscriberSessionRunner:
     async def _exchange_messages_until_closed(self, socket: MessageSocket) -> ConnectionLost:
         """Exchange messages with the broker until the connection ends, and return a `ConnectionLost` that says why."""
         self._deadlines_by_timer.clear()
+        self._token_refresh_deadline = None
         try:
             self._session.handle_connected()
             while not self.is_closed:
-                if self._session.needs_token and _SessionTimerKind.RETRY_TOKEN_FETCH not in self._deadlines_by_timer:
+                if self._session.needs_token and not self.is_waiting_for_token:
                     await self._fetch_token()
+                    await self._report_status_changes()
                 await self.send_outgoing_messages()
                 await self._handle_next_message_or_timer(socket)
+                await self._report_status_changes()
         except ConnectionLost as error:
             return error
         except ClientError as error:
@@ -218,14 +247,14 @@ class SubscriberSessionRunner:
         deadline = self._deadlines_by_timer[timer]
         text = await socket.receive(None if deadline == math.inf else max(0.0, deadline - self._monotonic_clock()))
         if text is None:
-            self._handle_expired_timer(timer)
+            await self._handle_expired_timer(timer)
             return
         logger.debug("< %.75s", text)
         await self.deliver_events_to_callbacks(self._session.handle_broker_message(text))
         # A broker that sends without a pause must not starve the timers.
         for timer, deadline in list(self._deadlines_by_timer.items()):
             if deadline <= self._monotonic_clock():
-                self._handle_expired_timer(timer)
+                await self._handle_expired_timer(timer)
 
     async def _fetch_token(self) -> None:
         """Fetch a bearer token for the subscriptions. Retry later after a temporary error, or else fail them all."""
@@ -246,7 +275,20 @@ class SubscriberSessionRunner:
                 logger.warning("cannot get a token: %s", error)
                 await self.deliver_events_to_callbacks(self._session.handle_token_denied(error))
         else:
-            await self.deliver_events_to_callbacks(self._session.handle_fetched_token(token))
+            if refused is None or token.text != refused or not self._wait_for_token_refresh():
+                self._token_refresh_deadline = None
+                await self.deliver_events_to_callbacks(self._session.handle_fetched_token(token))
+
+    def _wait_for_token_refresh(self) -> bool:
+        """Set a timer to ask for a token again. Return False if no earlier token has worked, or the time is up."""
+        now = self._monotonic_clock()
+        if self._token_refresh_deadline is None:
+            self._token_refresh_deadline = now + _MAX_TOKEN_REFRESH_S
+        has_worked = any(subscription.has_initial_results for subscription in self._session.subscriptions)
+        if not has_worked or now >= self._token_refresh_deadline:
+            return False
+        self._deadlines_by_timer[_SessionTimerKind.RETRY_TOKEN_FETCH] = now + _TOKEN_POLL_INTERVAL_S
+        return True
 
     def _update_timer_deadlines(self) -> None:
         session, deadlines = self._session, self._deadlines_by_timer
@@ -257,12 +299,16 @@ class SubscriberSessionRunner:
         deadlines[_SessionTimerKind.RENEW_TOKEN] = (
             math.inf if session.renew_token_at is None else session.renew_token_at
         )
+        if session.publisher.is_holding:
+            deadlines.setdefault(_SessionTimerKind.STOP_HOLDING, self._monotonic_clock() + _MAX_HOLD_S)
+        else:
+            deadlines.pop(_SessionTimerKind.STOP_HOLDING, None)
         if session.is_renewing_token:
             deadlines.setdefault(_SessionTimerKind.RENEWAL_TIMEOUT, self._monotonic_clock() + _TOKEN_RENEWAL_TIMEOUT_S)
         else:
             deadlines.pop(_SessionTimerKind.RENEWAL_TIMEOUT, None)
 
-    def _handle_expired_timer(self, timer: _SessionTimerKind) -> None:
+    async def _handle_expired_timer(self, timer: _SessionTimerKind) -> None:
         del self._deadlines_by_timer[timer]
         match timer:
             case _SessionTimerKind.RETRY_SUBSCRIBES:
@@ -271,5 +317,7 @@ class SubscriberSessionRunner:
                 self._session.request_new_token()
             case _SessionTimerKind.RENEWAL_TIMEOUT:
                 self._session.handle_token_renewal_unsupported()
+            case _SessionTimerKind.STOP_HOLDING:
+                await self.deliver_events_to_callbacks(self._session.publisher.publish())
             case _SessionTimerKind.RETRY_TOKEN_FETCH:
                 pass  # the next iteration fetches a token if one is still needed

@@ -159,6 +159,9 @@ class SubscriptionTokenGuard:
         """
         for key, holder in tuple(self._client_token_states.items()):
             if key[:2] != _get_client_identity(access):
+                # The connection has a new user, whose steps must not wait for the token of the previous one.
+                if holder.expired_at is not None and self._send_queue.has_steps:
+                    self._end_client_subscriptions(holder, _TOKEN_NOT_RENEWED_ERROR)
                 continue
             if is_explicit:
                 self._subscriptions_notified_of_expiry = {

@@ -58,7 +58,8 @@ async def test_initial_results_plus_changes_equal_current_rows(first, later):
     queue, expected, accumulated = SubscriptionChangeQueue(("room",)), Counter(first), Counter()
     push_event(queue, InitialResultsReceived, first)
     for next_results in map(Counter, later):
-        push_event(queue, ResultsChanged, next_results - expected, expected - next_results)
+        if next_results != expected:
+            push_event(queue, ResultsChanged, next_results - expected, expected - next_results)
         expected = next_results
     while queue._unread_changes:
         change = await queue.next_change()

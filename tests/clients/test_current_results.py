@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta
-from triplewire.clients.live_query import CurrentResults
+from triplewire.clients.current_results import CurrentResults
 
 terms = st.one_of(st.none(), st.integers(0, 3).map(Literal), st.sampled_from("ab").map(BlankNode))
 rows = st.tuples(terms, terms)

@@ -21,6 +21,7 @@ from triplewire.broker.model import (
     SnapshotPurpose,
     SubscribeRequest,
     SubscriptionResumePoint,
+    SubscriptionsBehind,
     UnsubscribeRequest,
     Update,
 )
@@ -116,6 +117,7 @@ class RandomlyDeferringCore:
         self.tasks = []
         self.pending_subscribes = {}
         self.results_by_spuid = {}
+        self.behind_spuids = frozenset()
         evaluate = self.store.query_evaluator.evaluate
         here = partial(evaluate_with_variable_values, run_query=self.store._evaluate_on_this_thread)
 
@@ -156,7 +158,10 @@ class RandomlyDeferringCore:
             for subscribe, answer in outcome.follow_up.subscribe_replies:
                 self.answer(subscribe, answer)
             for _, message in outcome.follow_up.subscriber_messages:
-                self.results_by_spuid[message.spuid].receive(message)
+                if isinstance(message, SubscriptionsBehind):
+                    self.behind_spuids = message.spuids
+                else:
+                    self.results_by_spuid[message.spuid].receive(message)
             self.tasks += outcome.follow_up.tasks_to_start
 
     def answer(self, request, answer):
@@ -169,8 +174,8 @@ class RandomlyDeferringCore:
         if request.resume_point is not None:
             self.results_by_spuid.pop(request.resume_point.spuid, None)
 
-    def subscribe(self, query, resume=None):
-        request = SubscribeRequest(query, 1, resume_point=resume)
+    def subscribe(self, query, resume=None, **options):
+        request = SubscribeRequest(query, 1, resume_point=resume, **options)
         self.pending_subscribes[id(request)] = request, ReceivedResults(query)
         self.take(request)
 

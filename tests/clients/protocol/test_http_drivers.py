@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
-from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.protocol.flows import ConnectFailed, ConnectionDropped, HttpReply, HttpRequestStep, SleepStep
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver, translate_httpx_error
 from triplewire.clients.settings import ClientSettings
 
@@ -109,8 +109,8 @@ async def test_async_network_error_is_raised_as_connection_dropped_inside_the_re
 @pytest.mark.parametrize(
     ("error", "kind"),
     [
-        (httpx.ConnectError("refused"), ConnectionLost),
-        (httpx.ConnectTimeout(""), ConnectionLost),
+        (httpx.ConnectError("refused"), ConnectFailed),
+        (httpx.ConnectTimeout(""), ConnectFailed),
         (httpx.ReadTimeout(""), ConnectionLost),
         (httpx.PoolTimeout(""), ConnectionLost),
         (httpx.ReadError(""), ConnectionDropped),

@@ -1,0 +1,89 @@
+"""Updates that outlast a restart of the broker, for clients that have no outbox. This module does no I/O.
+
+An update that has not reached the server can always be sent again. One whose response was lost is sent again only if
+the server recognizes idempotency keys, which SEPA, other SPARQL servers and a broker with a remote store do not. The
+flow finds that out with an empty update: a server that counts its quads also recognizes keys.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+import uuid
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import count
+
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.model import QuadCounts, Update
+from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
+
+from .flows import ConnectFailed, HttpFlow, Method, SleepStep, SparqlRequestFlows
+
+_EMPTY_UPDATE = Update("INSERT DATA {}")
+_MAX_RETRY_DELAY_S = 2.0
+
+
+class RetriedUpdateFlows:
+    """A factory of flows that send an update until it is applied, for up to `timeout_s`. Threads can share it."""
+
+    def __init__(self, flows: SparqlRequestFlows, settings: ClientSettings) -> None:
+        self._flows = flows
+        self._settings = settings
+        # The broker refuses a number that is lower than an applied one, so concurrent updates need separate series.
+        # They are kept by process ID, because a forked child must not repeat the keys of its parent.
+        self._idle_key_series: dict[int, list[Iterator[str]]] = {}
+
+    def update(self, url: str, update: Update, method: Method) -> HttpFlow[QuadCounts | None]:
+        """Apply an update once, and return its counts if they are known. Raise the last error if that is impossible."""
+        idle_series = self._idle_key_series.setdefault(os.getpid(), [])
+        try:
+            keys = idle_series.pop()
+        except IndexError:
+            keys = _generate_keys()
+        try:
+            update = replace(update, idempotency_key=update.idempotency_key or next(keys))
+            return (yield from self._send_until_applied(url, update, method))
+        finally:
+            idle_series.append(keys)
+
+    def _send_until_applied(self, url: str, update: Update, method: Method) -> HttpFlow[QuadCounts | None]:
+        deadline = time.monotonic() + self._settings.timeout_s
+        backoff = create_reconnect_backoff(self._settings)
+        doubtful_error: ClientError | None = None  # of an attempt that the server may have applied
+        while True:
+            try:
+                if doubtful_error is not None and not (yield from self._recognizes_keys(url, method)):
+                    break
+                return (yield from self._flows.update(url, update, method))
+            except ClientError as error:
+                if not _is_outage(error):
+                    raise
+                if not isinstance(error, ConnectFailed):
+                    doubtful_error = error
+                delay_s = min(backoff.next_delay_s(), _MAX_RETRY_DELAY_S)
+                if time.monotonic() + delay_s >= deadline:
+                    if doubtful_error is None:
+                        raise
+                    break
+            yield SleepStep(delay_s)
+        raise doubtful_error
+
+    def _recognizes_keys(self, url: str, method: Method) -> HttpFlow[bool]:
+        try:
+            return (yield from self._flows.update(url, _EMPTY_UPDATE, method)) is not None
+        except BrokerRefused as error:
+            if _is_outage(error):
+                raise
+            return False
+
+
+def _generate_keys() -> Iterator[str]:
+    name = uuid.uuid4().hex
+    return (f"{name}:{number}" for number in count(1))
+
+
+def _is_outage(error: ClientError) -> bool:
+    if isinstance(error, BrokerRefused):
+        return error.status in {502, 503}
+    return isinstance(error, ConnectionLost)
