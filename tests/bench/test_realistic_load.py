@@ -28,7 +28,8 @@ UPDATES_PER_ROUND_BY_READING_COUNT = {1: 30, 50: 3}
 class LoadedBroker:
     """Broker with its subscribers, their messages, and the samples of each figure."""
 
-    def __init__(self, broker, workload, exit_stack):
+    def __init__(self, broker, workload, exit_stack, options):
+        self._options = options
         self.broker = broker
         self.samples = defaultdict(list)
         self._workload = workload
@@ -66,14 +67,17 @@ class LoadedBroker:
         pending = []
         for name in query_names:
             subscriber = self._exit_stack.enter_context(self.broker.connect_subscriber())
-            subscriber.say({"subscribe": {"sparql": self._workload.queries[name]}})
+            subscriber.say({"subscribe": {"sparql": self._workload.queries[name], **self._options}})
             pending.append((name, subscriber))
+        if self._options:
+            for _, subscriber in pending:
+                assert subscriber.hear(TIMEOUT_S) == {"step": {}}
         self._subscriptions += [(name, subscriber, [subscriber.hear(TIMEOUT_S)]) for name, subscriber in pending]
 
     def _receive_messages(self):
         count = 0
         for _, subscriber, messages in self._subscriptions:
-            new_messages = subscriber.all_so_far()
+            new_messages = [message for message in subscriber.all_so_far() if "step" not in message]
             messages.extend(new_messages)
             count += len(new_messages)
         return count
@@ -101,12 +105,18 @@ def test_compares_the_disk_engine_with_the_memory_engine(tmp_path):
         measure_in_turns([on_disk, in_memory])
 
 
-def measure_in_turns(brokers):
-    """Put each broker under the load, print the figures, and check the subscribers' results."""
+@pytest.mark.timeout(3600)
+def test_compares_subscribers_that_ask_for_order_and_steps_with_plain_ones():
+    with closing(MeasuredBroker("order and steps")) as asked, closing(MeasuredBroker("plain")) as plain:
+        measure_in_turns([asked, plain], order=True, steps=True)
+
+
+def measure_in_turns(brokers, **options):
+    """Put each broker under the load, print the figures, and check the results. The first one gets the options."""
     raise_open_file_limit()
     workload = Building(TRIPLE_COUNT)
     with ExitStack() as stack:
-        runs = [LoadedBroker(broker, workload, stack) for broker in brokers]
+        runs = [LoadedBroker(broker, workload, stack, options if broker is brokers[0] else {}) for broker in brokers]
         for run in runs:
             run.load_and_subscribe()
         for reading_count, update_count in UPDATES_PER_ROUND_BY_READING_COUNT.items():

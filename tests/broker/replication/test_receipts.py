@@ -1,0 +1,99 @@
+"""The counts in an update's receipt, and the sync request that follows it, across brokers and restarts."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from urllib.parse import urlsplit
+
+import httpx
+import pytest
+from support.cutting_proxy import CuttingProxy
+from support.running import RunningBroker
+from support.subscriber import Subscriber
+
+from triplewire.broker.journal.receipts import decode_receipts, encode_receipts
+from triplewire.broker.model import IdempotencyReceipt, QuadCounts
+
+SUBSCRIBE = {"subscribe": {"sparql": "SELECT * { ?s ?p ?o }", "steps": True}}
+
+
+def post_update(broker, key="client:1"):
+    parameters = {"receipt": "true", "idempotency-key": key}
+    form = {"update": "INSERT DATA { [] <urn:p> 1, 2 }"}
+    return httpx.post(f"{broker.http}/update", params=parameters, data=form, timeout=60).raise_for_status().json()
+
+
+def check_replay(broker):
+    response = post_update(broker)
+    assert (response["replayed"], response["receipt"]["added"], response["receipt"]["removed"]) == (True, 2, 0)
+
+
+def subscribe(subscriber):
+    subscriber.say(SUBSCRIBE)
+    assert [next(iter(subscriber.hear())) for _ in range(3)] == ["step", "notification", "step"]
+
+
+def count_notifications_until_synced(subscriber):
+    count = 0
+    while "synced" not in (message := subscriber.hear()).get("step", {}):
+        count += "notification" in message
+    return count
+
+
+def test_stored_receipts_keep_the_eight_fields_that_earlier_versions_read():
+    receipts = [
+        IdempotencyReceipt("", "a", quad_counts=QuadCounts(3, 0)),
+        IdempotencyReceipt("", "b", was_graph_created=True, created_graph_iri="urn:1-2"),
+    ]
+    (line,) = encode_receipts(receipts)
+    assert decode_receipts(line) == receipts
+    assert list(map(len, json.loads(line))) == [8, 8]
+
+
+def test_retry_gets_the_first_counts_after_a_crash_and_through_a_follower(pair):
+    post_update(pair.leader)
+    pair.leader.kill()
+    pair.leader = pair.lead()
+    check_replay(pair.leader)
+    check_replay(pair.follow())
+
+
+async def test_follower_confirms_a_sync_only_when_it_has_the_update_that_its_leader_acknowledged(pair):
+    async with CuttingProxy(lambda _: urlsplit(pair.leader.http).port) as link:
+        follower = await asyncio.to_thread(pair.follow, "--set=follow.updates=refuse", url=link.url)
+        with Subscriber(follower.ws) as subscriber:
+            subscribe(subscriber)
+            link.is_flowing.clear()
+            subscriber.say({"sync": {"id": 1, "after": post_update(pair.leader)["receipt"]["position"]}})
+            assert subscriber.all_so_far() == []
+            link.is_flowing.set()
+            assert await asyncio.to_thread(count_notifications_until_synced, subscriber) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_brokers_on_kafka_confirm_and_count_each_others_updates(sharing):
+    first, second = sharing.start(2)
+    sharing.writer()
+    for name, (updated, subscribed) in {"client": (first, second), "other": (second, first)}.items():
+        with Subscriber(subscribed.ws) as subscriber:
+            subscribe(subscriber)
+            for number in range(1, 6):
+                receipt = post_update(updated, f"{name}:{number}")["receipt"]
+                subscriber.say({"sync": {"id": number, "after": receipt["position"]}})
+                assert count_notifications_until_synced(subscriber) == 1
+        check_replay(subscribed)
+
+
+def test_remote_store_gives_no_counts_even_for_an_empty_update(oxigraph):
+    """The clients conclude from this that a retry could be applied twice."""
+    endpoints = f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
+    broker = RunningBroker.start(*endpoints, memory=False)
+    try:
+        url = f"{broker.http}/update?quads=count&receipt=true"
+        response = httpx.post(url, data={"update": "INSERT DATA {}"}, timeout=60).json()
+    finally:
+        broker.stop()
+    assert "quads" not in response
+    assert response["receipt"]["added"] is response["receipt"]["removed"] is None
