@@ -31,6 +31,7 @@ NAMES_BY_SECTION = {
         "clients.Connection",
         "clients.connections.asynchronous.Batch",
         "clients.Change",
+        "clients.QuadCounts",
         "clients.Row",
         "clients.Iri",
         "jsap.values.Text",
@@ -41,8 +42,10 @@ NAMES_BY_SECTION = {
         "clients.Subscriber",
         "clients.Callbacks",
         "clients.LiveQuery",
+        "clients.SubscriptionStatus",
         "clients.solutions.Solution",
         "clients.solutions_of",
+        "jsap.values.to_python_value",
     ),
     "Histories": (
         "clients.History",

@@ -78,7 +78,8 @@ def test_request_without_a_response_times_out(run):
 def test_failure_of_a_remote_store_is_not_retried(run):
     """The store may have applied the update, and ignores its key."""
     run("""
-      const broker = connect([() => Response.json({ error: "sparql11_endpoint" }, { status: 502 })]);
+      const fail = () => Response.json({ error: "sparql11_endpoint" }, { status: 502 });
+      const broker = connect([fail, () => Response.json({ response: {} })]); // an empty update gets no counts
       await assert.rejects(broker.update(append("a")), { status: 502, mayBeApplied: true });
       const other = connect([() => Response.json({ response: {}, receipt: { added: null, removed: null } }), cut]);
       await other.update(append("a"));
