@@ -16,7 +16,7 @@ from .solutions import Solution, rows_to_solutions
 
 
 class SubscriptionStatus(StrEnum):
-    """What the rows of a subscription are worth at the moment. Each status equals its name in lowercase."""
+    """The status of a subscription, which says whether its rows are current. Each equals its name in lowercase."""
 
     LOADING = "loading"
     """The initial results have not arrived yet."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from pyoxigraph import Triple
+
 from triplewire.broker.model import Bindings
 from triplewire.broker.model import Row as Terms
-from triplewire.clients.protocol.flows import QueryResults
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.values import to_python_value
 
@@ -73,7 +74,7 @@ class Row(Mapping[str, Any]):
         return f"Row({', '.join(f'{name}={value!r}' for name, value in self.items())})"
 
 
-def results_to_rows(results: QueryResults) -> list[Row]:
+def results_to_rows(results: Bindings | list[Triple]) -> list[Row]:
     """Convert the results of any query form to `Row` objects.
 
     Triples become rows with `subject`, `predicate` and `object`. An ASK result becomes one row with `boolean`.

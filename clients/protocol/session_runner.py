@@ -96,6 +96,7 @@ class SubscriberSessionRunner:
         self._monotonic_clock = monotonic_clock
         self._deadlines_by_timer: dict[_SessionTimerKind, float] = {}
         self._token_refresh_deadline: float | None = None
+        self._last_retry_at = math.inf
         self.on_progress: Callable[[], object] = lambda: None  # called after each message, timer and lost connection
 
     @property
@@ -295,6 +296,8 @@ class SubscriberSessionRunner:
         if not session.needs_token:
             deadlines.pop(_SessionTimerKind.RETRY_TOKEN_FETCH, None)
         if session.has_subscribes_to_retry and _SessionTimerKind.RETRY_SUBSCRIBES not in deadlines:
+            if self._monotonic_clock() - self._last_retry_at >= self._backoff.max_s:  # this is a new outage
+                self._backoff.reset()
             deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = self._monotonic_clock() + self._backoff.next_delay_s()
         deadlines[_SessionTimerKind.RENEW_TOKEN] = (
             math.inf if session.renew_token_at is None else session.renew_token_at
@@ -312,6 +315,7 @@ class SubscriberSessionRunner:
         del self._deadlines_by_timer[timer]
         match timer:
             case _SessionTimerKind.RETRY_SUBSCRIBES:
+                self._last_retry_at = self._monotonic_clock()
                 self._session.retry_subscribe_requests()
             case _SessionTimerKind.RENEW_TOKEN:
                 self._session.request_new_token()

@@ -117,6 +117,7 @@ class BoundedSendQueue:
         self.wall_clock: Callable[[], float] = time.time
         self.token_expires_at = math.inf
         self.on_token_expiry: Callable[[], None] = lambda: None
+        self.on_subscription_failed: Callable[[], None] | None = None
         self._sender_wakeup_event = asyncio.Event()
         # Set while `run_send_loop` waits for messages, so that others may write in its place.
         self._idle_writer: BatchWriter | None = None
@@ -151,6 +152,8 @@ class BoundedSendQueue:
             else:
                 self._remove_subscription(message.spuid)
                 self._append_entry(message, None, ESTIMATED_ROW_BYTES)
+                if self.on_subscription_failed is not None and isinstance(message, Failure) and message.spuid:
+                    self.on_subscription_failed()
             if self._idle_writer is None:
                 self._sender_wakeup_event.set()
             elif not self._is_write_scheduled:

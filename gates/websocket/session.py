@@ -17,8 +17,10 @@ import math
 import time
 from collections import deque
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
@@ -44,6 +46,7 @@ from triplewire.broker.wire.subscribe import (
 from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 from triplewire.gates.subscribers.leases import create_send_queue
 
+from .debounce import SubscribeDebouncer
 from .handshake_token import HandshakeToken
 from .sync import ReplicationBarrier, SyncResponder
 
@@ -54,6 +57,12 @@ _MAX_LOGGED_QUERY_CHARS = 75  # characters of a query in the log
 _UNSUBSCRIBE_RETRY_DELAY_S = 0.25
 # Further subscribe requests of a connection with steps wait for each other, so that they cannot fill the write queue.
 _MAX_CONCURRENT_SUBSCRIBES = 16
+
+
+class _CancellableSubscribe(NamedTuple):
+    request: SubscribeRequest
+    requested_at: float
+    cancellation: asyncio.Event
 
 
 class WebSocketSession:
@@ -99,8 +108,8 @@ class WebSocketSession:
         self._path_error = path_error
         self._handshake_token = handshake_token
         self._sort_columns = sort_columns or SortColumnRewriter()
-        # The subscribe requests that can be cancelled, each with its alias and the event that cancels it.
-        self._running_subscribes: dict[asyncio.Task[None], tuple[str | None, asyncio.Event]] = {}
+        self._debouncer = SubscribeDebouncer()
+        self._running_subscribes: dict[asyncio.Task[None], _CancellableSubscribe] = {}
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
         self.is_authenticated = False  # whether the client has sent a valid token
@@ -111,6 +120,8 @@ class WebSocketSession:
         self._sync_responder = SyncResponder(barrier, self.send_queue.confirm_sync)
         if self._token_expiry_guard is not None:
             self._token_expiry_guard.on_subscription_end = self._quota_usage.release_subscription
+        else:
+            self.send_queue.on_subscription_failed = partial(self._quota_usage.release_subscription, "")
         try:
             self.subscriber_id = self._unsubscriber.subscriber_id = scheduler.add_subscriber(
                 self._token_expiry_guard or self.send_queue
@@ -213,11 +224,19 @@ class WebSocketSession:
     async def _start_cancellable_subscribe(self, request: SubscribeRequest) -> None:
         cancellation = asyncio.Event()
         request = replace(request, reports_lag=True, is_abandoned=cancellation.is_set)
-        task = asyncio.create_task(self._run_subscribe(request))
-        self._running_subscribes[task] = request.alias, cancellation
+        subscribe = _CancellableSubscribe(request, time.monotonic(), cancellation)
+        task = asyncio.create_task(self._debounce_and_run(subscribe))
+        self._running_subscribes[task] = subscribe
         task.add_done_callback(self._running_subscribes.pop)
         if len(self._running_subscribes) >= _MAX_CONCURRENT_SUBSCRIBES or self._scheduler.is_write_queue_half_full:
             await task
+
+    async def _debounce_and_run(self, subscribe: _CancellableSubscribe) -> None:
+        if delay_s := self._debouncer.choose_delay_s(subscribe.request.query, subscribe.requested_at):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(delay_s):
+                    await subscribe.cancellation.wait()
+        await self._run_subscribe(subscribe.request)
 
     async def _run_subscribe(self, request: SubscribeRequest) -> None:
         """Wait until the response to a subscribe request is in the send queue."""
@@ -234,9 +253,10 @@ class WebSocketSession:
             self._send_refusal(error, request.alias)
 
     def _cancel_subscribe(self, alias: str) -> None:
-        for running_alias, cancellation in self._running_subscribes.values():
-            if running_alias == alias and not cancellation.is_set():
+        for request, requested_at, cancellation in self._running_subscribes.values():
+            if request.alias == alias and not cancellation.is_set():
                 cancellation.set()
+                self._debouncer.record_cancellation(request.query, requested_at, time.monotonic())
                 self._scheduler.drop_cancelled_subscribes()
 
     def _sync(self, request: SyncMessage) -> None:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import replace
 from queue import SimpleQueue
 from urllib.parse import urlsplit
 
+import httpx
 import pytest
 from support.cutting_proxy import CuttingProxy
-from support.running import RunningBroker, free_port
+from support.running import RunningBroker, RunningOxigraph, free_port
 from support.secured import PERMISSIONS, SecuredBroker
 from support.waiting import wait_until
 
@@ -161,3 +164,23 @@ def test_subscription_outlasts_a_slow_token_refresh_and_new_rights(tmp_path, qui
             secured.permissions.write_text(PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]'))
             secured.running.process.send_signal(signal.SIGHUP)
             wait_until(lambda: (live.status, live.rows) == ("live", [{"n": 1}, {"n": 2}]))
+
+
+@pytest.mark.slow
+def test_ordered_subscription_waits_for_a_remote_store(quick):
+    port = free_port()
+    settings = (f"--set=store.{kind}_endpoint=http://127.0.0.1:{port}/{kind}" for kind in ("query", "update"))
+    with ExitStack() as stack:
+        broker = RunningBroker.start(*settings, memory=False)
+        stack.callback(broker.stop)
+        pool = stack.enter_context(ThreadPoolExecutor())
+        app = stack.enter_context(connect(broker.http, settings=quick))
+        changes = app.follow(NAMES.replace("SELECT", "SELECT DISTINCT"))
+        first_change = pool.submit(next, changes)
+        wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["failed"])
+        stack.callback(RunningOxigraph.start(port=port).stop)
+        assert first_change.result(30).rows == []
+        app.update("INSERT DATA { <urn:1> <urn:name> 'x'; <urn:rank> 2 . <urn:2> <urn:name> 'y'; <urn:rank> 1, 3 }")
+        assert spell(next(changes).rows) == "yx"
+        assert app.update(SET_RANK, old=1, new=4) is None
+        assert spell(next(changes).rows) == "xy"

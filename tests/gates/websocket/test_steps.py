@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from support.subscriber import values
+from support.running import RunningBroker
+from support.subscriber import Subscriber, values
+
+from triplewire.clients import SparqlClient
 
 RANKED = "SELECT ?s { ?s <urn:rank> ?rank } ORDER BY DESC(?rank)"
 ENDLESS = "SELECT (COUNT(*) AS ?n) { ?a ?p ?b . ?c ?p ?d . ?e ?p ?f . ?g ?p ?h }"
@@ -86,3 +89,15 @@ def test_cancel_after_the_initial_results_does_nothing(subscriber, sparql):
 @pytest.mark.parametrize("message", [{"cancel": {}}, {"cancel": "a"}, {"sync": 1}, {"sync": {"id": "1"}}])
 def test_malformed_requests_get_an_error(subscriber, message):
     assert subscriber.exchange(message)["status_code"] == 400
+
+
+def test_subscription_that_has_failed_leaves_room_in_the_quota_for_its_retry():
+    broker = RunningBroker.start("--set=limits.address_subscriptions=1", "--set=limits.result_rows=2")
+    try:
+        with Subscriber(broker.ws) as subscriber, SparqlClient(broker.http) as client:
+            spuid = subscriber.subscribe("SELECT * { ?s ?p ?o }")["spuid"]
+            client.update("INSERT DATA { <urn:s> <urn:p> 1, 2, 3, 4 }")
+            assert subscriber.hear()["spuid"] == spuid
+            assert subscriber.subscribe("ASK {}")["sequence"] == 0
+    finally:
+        broker.stop()
