@@ -189,6 +189,9 @@ class SubscribeRequest:
     ID. The event loop calls `on_start` with the spuid when it has queued the first notification, before that is sent.
     With `reports_lag`, the subscriber also gets `SubscriptionsBehind`. Any thread may call `is_abandoned`, which
     returns whether the client has asked to cancel the request.
+
+    An `is_internal` request is the broker's own, as for an output. It should see each later write as a change. So no
+    write overtakes it, and the core tries to evaluate its initial results even on a large dataset.
     """
 
     query: Query
@@ -200,6 +203,7 @@ class SubscribeRequest:
     on_start: Callable[[str], None] | None = field(default=None, compare=False, repr=False)
     reports_lag: bool = False
     is_abandoned: Callable[[], bool] | None = field(default=None, repr=False)
+    is_internal: bool = False
 
     @property
     def is_cancelled(self) -> bool:

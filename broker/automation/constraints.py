@@ -153,7 +153,9 @@ class ConstraintRunner:
                 continue
             subscription.subscriber = f"{_SUBSCRIBER_PREFIX}{next(_subscriber_numbers)}"
             self._by_subscriber[subscription.subscriber] = subscription
-            subscribe = partial(self._execute, SubscribeRequest(evaluation.request, subscription.subscriber))
+            subscribe = partial(
+                self._execute, SubscribeRequest(evaluation.request, subscription.subscriber, is_internal=True)
+            )
             if error := call_core_catching_errors(f"the SPARQL query of {evaluation.query.location}", subscribe):
                 self._record_failure(evaluation, error)
 

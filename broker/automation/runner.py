@@ -144,7 +144,8 @@ class TriggerRunner:
         for trigger in reversed(self.triggers.values()):
             if not trigger.is_subscribed and is_due(trigger.next_work_at_ns, now_ns):
                 trigger.is_subscribed = True
-                if error := self._execute_own_request(trigger, SubscribeRequest(trigger.update.query, trigger.name)):
+                request = SubscribeRequest(trigger.update.query, trigger.name, is_internal=True)
+                if error := self._execute_own_request(trigger, request):
                     trigger.record_subscription_failure(error, now_ns)
 
     def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:

@@ -298,12 +298,14 @@ class BackgroundQueryCoordinator:
         """Whether any subscription is still waiting for a background task to evaluate its initial results."""
         return bool(self._loading_task_by_subscription)
 
-    def prefer_background_for(self, group: QueryGroup) -> AbstractContextManager[None]:
+    def prefer_background_for(self, group: QueryGroup, *, is_internal: bool = False) -> AbstractContextManager[None]:
         """Return a context in which the store may leave a group's initial results to the background without trying.
 
         A query that needs full evaluation is tried even if its cost is unknown, because writes will evaluate it too.
+        So is the query of an internal request (see `SubscribeRequest`).
         """
-        return self._store.decline_slow_queries(include_unknown=group.spu.can_load_results_in_background)
+        include_unknown = group.spu.can_load_results_in_background and not is_internal
+        return self._store.decline_slow_queries(include_unknown=include_unknown)
 
     def defer_change_while_loading(self, subscription: Subscription, change: BindingsDelta) -> bool:
         """Merge a change into the subscription's initial results if they are still loading. Return whether they are."""

@@ -79,11 +79,13 @@ class BackgroundQueryTask(ABC):
         self._timeout_s = timeout_s
         self._started_at: float | None = None
         self._is_canceled = False
-        self._dataset_snapshot = take_snapshot(self._raise_if_canceled_or_timed_out)
+        self._dataset_snapshot: DatasetSnapshot | None = take_snapshot(self._raise_if_canceled_or_timed_out)
         self._snapshot_time_ns = self._dataset_snapshot.now_ns
 
     def run(self) -> None:
         """Evaluate the query and release the snapshot. Store any exception in `error`."""
+        if self._dataset_snapshot is None:
+            return
         self._restart_timeout()
         try:
             self._evaluate(self._dataset_snapshot)
@@ -94,7 +96,7 @@ class BackgroundQueryTask(ABC):
         finally:
             self._dataset_snapshot.close()
             # The snapshot refers to this task. That cycle would keep all rows until a long garbage collection.
-            del self._dataset_snapshot
+            self._dataset_snapshot = None
 
     def abandon(self) -> None:
         """Cancel the evaluation. Any thread may call this."""

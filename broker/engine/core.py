@@ -533,7 +533,7 @@ class Core:
         if self._background.try_share_evaluation(request, group, instance):
             return None
         try:
-            with self._background.prefer_background_for(group):
+            with self._background.prefer_background_for(group, is_internal=request.is_internal):
                 return group.initial_results(request.query, instance, self._store)
         except StateUnavailable:
             raise

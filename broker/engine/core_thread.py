@@ -74,7 +74,6 @@ class CoreCall:
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
 _REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
-_SUBSCRIBER_REQUESTS = (SubscribeRequest, UnsubscribeRequest, SubscriberLeft)
 
 
 @dataclass(slots=True)
@@ -129,7 +128,7 @@ class CoreThread:
             self._low_priority_jobs.append(job)
             self._thread.submit(self._run_low_priority_job)
         else:
-            self._normal_priority_jobs.add(job, is_from_subscriber=isinstance(job.request, _SUBSCRIBER_REQUESTS))
+            self._normal_priority_jobs.add(job, is_from_subscriber=_is_from_subscriber(job.request))
             self._thread.submit(self._run_normal_priority_job)
 
     def current_job_seconds(self) -> float:
@@ -248,6 +247,12 @@ class CoreThread:
         # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
         self._is_loop_wakeup_pending = False
         self._on_finished()
+
+
+def _is_from_subscriber(request: CoreRequest | CoreCall) -> bool:
+    if isinstance(request, SubscribeRequest):
+        return not request.is_internal
+    return isinstance(request, (UnsubscribeRequest, SubscriberLeft))
 
 
 def call_core_catching_errors(name: str, action: Callable[[], _ResultT]) -> _ResultT | BrokerError:

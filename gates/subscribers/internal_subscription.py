@@ -107,7 +107,7 @@ class InternalSubscription:
         self._ended_event.clear()
         self._requested_event.set()  # no other task runs before `submit` has queued the request
         try:
-            await self._scheduler.submit(SubscribeRequest(self._query, subscriber))
+            await self._scheduler.submit(SubscribeRequest(self._query, subscriber, is_internal=True))
             self.successful_subscribe_count += 1
             self.last_error = ""
             await send_queue.run_send_loop(self._handle_message_batch)

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from support.scheduling import let_tasks_start
+
+from triplewire.broker.engine import job_order
 from triplewire.broker.engine.job_order import MAX_DELAY_BY_SUBSCRIBERS_S, JobLanes
+from triplewire.broker.model import Query, SubscribeRequest, Update
 
 
 def run_jobs(names, *, writes_repeat=0):
@@ -29,3 +35,16 @@ def test_writes_overtake_a_crowd_in_their_own_order():
 
 def test_busy_publishers_do_not_starve_subscribers():
     assert run_jobs("abcdefg12", writes_repeat=3) == "abc12def12g1212"
+
+
+async def test_update_overtakes_the_subscribe_of_a_client_but_not_that_of_an_output(running, monkeypatch):
+    monkeypatch.setattr(job_order, "MAX_DELAY_BY_SUBSCRIBERS_S", 0)
+    engine = running()
+    engine.gate.clear()
+    update = Update("INSERT DATA { [] <urn:p> 1 }")
+    client, output = SubscribeRequest(Query("ASK {}"), 1), SubscribeRequest(Query("ASK {}"), 2, is_internal=True)
+    results = list(map(engine.submit, [update, client, output, update]))
+    await let_tasks_start()
+    engine.gate.set()
+    await asyncio.gather(*results)
+    assert engine.order == [update, output, update, client]
