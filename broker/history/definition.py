@@ -10,7 +10,7 @@ from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
-from triplewire.broker.sparql.prologue import select_used_prefixes
+from triplewire.broker.sparql.prologue import format_prefix_declarations, is_valid_prefix_name, select_used_prefixes
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.cost_warnings import WarningKind, find_cost_warnings
@@ -37,12 +37,15 @@ class HistoryDefinition:
     def __init__(self, name: str, config: Config, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
         self.name = name
         self.settings = settings = config.history[name]
-        self.query = Query(settings.query)
+        # A reload evaluates the query before the store knows the prefixes that the same reload adds.
+        used_prefixes = select_used_prefixes(config.sparql.prefixes, settings.query)
+        declared_prefixes = {prefix: iri for prefix, iri in used_prefixes.items() if is_valid_prefix_name(prefix)}
+        self.query = Query(f"{format_prefix_declarations(declared_prefixes)} {settings.query}")
         self.analyze_query = analyze_query
         self.limits = DataflowLimits.from_config(config.limits)
         try:
             check_query_limits(settings.query, config.limits)
-            analysis = analyze_query(self.query)
+            analysis = analyze_query(Query(settings.query))
             analysis.parse()
         except SparqlSyntaxError as error:
             raise InvalidSetting(f"history.{name}.query", error.reason or error.description, error.line or 1) from error

@@ -24,7 +24,7 @@ def describe_history(history: History, terms: Sequence[KeyTerm], deadline: ReadD
     definition = history.definition
     description: dict[str, Any] = {
         "name": definition.name,
-        "query": definition.query.sparql,
+        "query": definition.settings.query,
         "key": definition.key_variables,
         "key_columns": definition.key_columns,
         "value": definition.value_variable,

@@ -44,7 +44,7 @@ class Engine:
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
-                analyze_query=choose_query_analyzer(config),
+                analyze_query=choose_query_analyzer(config, store),
                 timetable=timetable,
                 write_budget=None if store.query_evaluator is None else store.query_evaluator.write_budget,
             )
@@ -58,7 +58,7 @@ class Engine:
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
                 EndpointSubscriptionUnit,
-                choose_query_analyzer(config),
+                choose_query_analyzer(config, store),
                 has_exact_deltas=False,
                 timetable=timetable,
             )

@@ -161,9 +161,9 @@ def _add_replication_routes(
 
 def _add_explain_routes(broker: Broker, router: Router) -> None:
     config = broker.config
-    explainer = QueryExplainer(config, broker.engine.scheduler, choose_query_analyzer(broker.config))
+    explainer = QueryExplainer(config, broker.engine.scheduler, choose_query_analyzer(config, broker.engine.store))
     router.add_route(explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
-    patterns_gate = explain.TextExplanationGate(query.read_query, partial(explain_patterns, config))
+    patterns_gate = explain.TextExplanationGate(query.read_query, lambda text: explain_patterns(broker.config, text))
     router.add_route(explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY)
     removals_gate = explain.TextExplanationGate(update.read_update, lambda text: explain_removals(broker.config, text))
     router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)

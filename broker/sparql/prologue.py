@@ -23,7 +23,7 @@ WELL_KNOWN_PREFIXES = {
 }
 
 _SPACE_OR_COMMENTS = r"(?>[ \t\r\n]++|\#[^\r\n]*+)*+"
-# The prefix is checked by `_is_valid_prefix_name`: the standard's character classes take long to compile.
+# The prefix is checked by `is_valid_prefix_name`: the standard's character classes take long to compile.
 _DECLARATION_REGEX_TEMPLATE = (
     rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"
     rf"|(?ai:BASE){_SPACE_OR_COMMENTS}({{}}{{iri}})"
@@ -54,7 +54,7 @@ class Declaration(NamedTuple):
 
 def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
     """Yield the consecutive well-formed PREFIX, BASE and VERSION declarations from the offset `start` on."""
-    while (match := _DECLARATION_PATTERN.match(text, start)) and (match[2] is None or _is_valid_prefix_name(match[2])):
+    while (match := _DECLARATION_PATTERN.match(text, start)) and (match[2] is None or is_valid_prefix_name(match[2])):
         start = match.end()
         yield Declaration(match[2], match[3] or match[4], start)
 
@@ -87,10 +87,11 @@ def _resolve_relative_iri(iri: str, base_iri: str) -> str | None:
     return str(quad.object)
 
 
-def _is_valid_prefix_name(name: str) -> bool:
+def is_valid_prefix_name(name: str) -> bool:
+    """Check whether a name, without its colon, can be declared as a prefix."""
     if _ASCII_PREFIX_PATTERN.fullmatch(name):
         return True
-    return [token[:2] for token in tokens(f"{name}:")] == [("pname", f"{name}:")]
+    return ":" not in name and [token[:2] for token in tokens(f"{name}:")] == [("pname", f"{name}:")]
 
 
 class Prologue:

@@ -68,7 +68,7 @@ def settings_page(root: Path) -> str:
     blocks = [_INTRODUCTION, f"Sections: {', '.join(links)}."]
     for title, comment, settings in sections:
         table = render_table(("setting", "default", "type", "meaning"), map(_render_cells, settings))
-        mark = " *Reloads.*" if title.partition(".")[0] in RELOADABLE_SECTIONS else ""
+        mark = " *Reloads.*" if {title, title.partition(".")[0]}.intersection(RELOADABLE_SECTIONS) else ""
         blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.{mark}", table]
     return "\n\n".join(blocks) + "\n"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import abc
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
 from triplewire.broker.config import Config
@@ -75,6 +75,11 @@ class Part(abc.ABC, Generic[_Sections]):
 
     def __init__(self, context: PartContext) -> None:
         self.context = context
+
+    @classmethod
+    def take_settings(cls, running: Config, loaded: Config) -> Config:
+        """Return the `running` settings with what this part can reload from `loaded`: all its `config_fields`."""
+        return replace(running, **{field: getattr(loaded, field) for field in cls.config_fields})
 
     @staticmethod
     @abc.abstractmethod

@@ -11,10 +11,12 @@ from .connectors import ConnectorsPart
 from .derivers import DeriversPart
 from .histories import HistoriesPart
 from .part import Part
+from .prefixes import PrefixesPart
 
 # Each phase visits the parts in this order. A part whose commit can fail belongs before the derivers, and any other one
 # before the connectors.
 PARTS: tuple[type[Part[Any]], ...] = (
+    PrefixesPart,  # first, because the others may use a new prefix
     HistoriesPart,  # before any write, so that the new queries record it
     DeriversPart,  # its write cannot be undone
     AutomationPart,  # its triggers run on the new derived graphs

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from typing import Any
 
 from triplewire.broker.config import Config
-from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
+from triplewire.broker.server.parts.table import PARTS
 
 
 def take_reloadable_sections(running: Config, loaded: Config) -> Config:
-    """Return the `running` settings with their `RELOADABLE_SECTIONS` replaced by those of `loaded`."""
-    return replace(running, **{section: getattr(loaded, section) for section in RELOADABLE_SECTIONS})
+    """Return the `running` settings with all that the parts can reload from `loaded`."""
+    for part in PARTS:
+        running = part.take_settings(running, loaded)
+    return running
 
 
 def list_differences(first: Config, second: Config) -> list[str]:

@@ -244,8 +244,8 @@ def test_addresses_logins_and_plugins_are_checked(setting, overrides):
     ("file", "old", "new", "local", "shared"),
     [
         ("broker.toml", "[store]", "# a comment\n[store]", "", ""),
-        ("broker.toml", 'ex = "urn:ex:"', 'ex = "urn:ex:"\nnew = "urn:new:"', "", ""),
-        ("broker.toml", "urn:unit:", "urn:other:", "inputs.sensors", "inputs.sensors"),
+        ("broker.toml", 'ex = "urn:ex:"', 'ex = "urn:ex:"\nnew = "urn:new:"', "sparql.prefixes.new", ""),
+        ("broker.toml", "urn:unit:", "urn:other:", "sparql.prefixes.unit inputs.sensors", "inputs.sensors"),
         ("broker.toml", "> 30", "> 31", "triggers.warm", "triggers.warm"),
         ("broker.toml", "PT1H", "PT2H", "retention.old", "retention.old"),
         ("broker.toml", 'value = "t"', 'value = "t"\nmax_age = "P1D"', "history.t", ""),
@@ -271,7 +271,7 @@ def test_edit_changes_only_the_digests_of_its_section(*, file, old, new, local, 
     before = check_settings(load_site())
     edit(file, old, new)
     after = check_settings(load_site())
-    assert [name for name, digest in after.digests.items() if digest != before.digests[name]] == local.split()
+    assert [name for name, digest in after.digests.items() if digest != before.digests.get(name)] == local.split()
     changed = [name for name, digest in after.shared_digests.items() if digest != before.shared_digests[name]]
     assert changed == shared.split()
 
