@@ -9,7 +9,10 @@ and a takeover on Kafka all take the parts, in a fixed order, through the same p
 3. **Prepare.** Each change does its slow work while the broker serves. It then pauses the work that was built from the
    old settings.
 4. **Commit.** One call on the core thread switches all parts, so each request meets either the old settings or the new.
-   If one change fails, the earlier ones are undone.
+   If one change fails, the earlier ones are undone. Otherwise each one *adopts* the settings on the event loop.
+
+A part's background loops run in `Part.running`. A reload does not enter that context again, so a loop reads the
+sections that the last change has adopted.
 
 A start or a takeover cannot wait for a confirmation. It *holds* the harmful changes back, applies the rest, and says in
 `/health` how to confirm. So a part must compare with what it has stored, and not only with the settings in force.

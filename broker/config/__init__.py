@@ -10,6 +10,7 @@ field declares its bounds or choices (see `schema.py`).
 
 import os
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +86,11 @@ __all__ = [
     "load_with_keywords",
 ]
 
+# The kinds with named sections. Only streams refer to each other, so leaving out any other causes no further problems.
+_INDEPENDENT_SECTION_KINDS = tuple(
+    field.name for field in fields(Config) if str(field.type).startswith("dict[") and field.name != "streams"
+)
+
 
 def load(
     path: Path | None = None,
@@ -135,7 +141,7 @@ def _add_remaining_problems(
     """Remove the invalid sections and check the rest, until that passes or has a problem that concerns all sections."""
     problems = ProblemCollector()
     problems.add(error)
-    while remove_invalid_sections(table, error):
+    while remove_invalid_sections(table, error, _INDEPENDENT_SECTION_KINDS):
         try:
             remainder = _build_config(table, path)
         except ConfigError as next_error:

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from triplewire.broker.errors import ConfigError, InvalidSettings
-
-# No other section depends on one of these, so leaving one out causes no further problems.
-_INDEPENDENT_SECTION_KINDS = ("inputs", "outputs", "triggers", "retention", "history")
 
 
 class ProblemCollector:
@@ -47,11 +44,9 @@ def list_problems(error: ConfigError) -> list[ConfigError]:
     return error.errors if isinstance(error, InvalidSettings) else [error]
 
 
-def remove_invalid_sections(table: dict[str, Any], error: ConfigError) -> bool:
-    """Remove the inputs, triggers and similar sections that `error` blames, and return whether there were any."""
-    sections = [
-        (kind, name) for kind in _INDEPENDENT_SECTION_KINDS if isinstance(table.get(kind), dict) for name in table[kind]
-    ]
+def remove_invalid_sections(table: dict[str, Any], error: ConfigError, kinds: Iterable[str]) -> bool:
+    """Remove the named sections of some `kinds` that `error` blames, and return whether there were any."""
+    sections = [(kind, name) for kind in kinds if isinstance(table.get(kind), dict) for name in table[kind]]
     messages = [str(problem) for problem in list_problems(error)]
     invalid = [
         (kind, name)

@@ -37,6 +37,7 @@ class Backlog:
         doubtful_period: The period in which the earlier query gave no point, and whose records are gone.
         is_decided: Set when the new settings are either in force or refused.
         is_refused: Whether the new settings are refused, so that the file must not get the backlog.
+        is_written: Set when the file has the whole backlog.
     """
 
     definition: HistoryDefinition
@@ -50,6 +51,7 @@ class Backlog:
     doubtful_period: Period | None = None
     is_decided: threading.Event = field(default_factory=threading.Event)
     is_refused: bool = False
+    is_written: threading.Event = field(default_factory=threading.Event)
 
     def write_to(self, file: HistoryFile, check_canceled: Callable[[], None] = lambda: None) -> None:
         """Bring a file up to `end`. After a `StoreError` or an `OSError`, another call continues the work."""
@@ -66,6 +68,7 @@ class Backlog:
             self._reconcile(file, rows)
             if self.doubtful_period is not None and rows.has_points() and file.recorded_point_count > point_count:
                 file.append([Change(self.end_time_ms, missing_period=self.doubtful_period)], self.end)
+        self.is_written.set()
 
     def _list_changes(self, check_canceled: Callable[[], None]) -> Iterator[Change]:
         for change in self.past_changes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.runtime.file_copies import list_database_files
@@ -20,6 +20,7 @@ from .recorder import HistoryRecorder
 from .writer import HistoryWriter
 
 _MAX_FLUSH_S = 30.0
+_CANCEL_CHECK_INTERVAL_S = 0.25
 
 
 class HistorySwitch:
@@ -109,6 +110,13 @@ class HistorySwitch:
             self._recorder.totals.continue_with(name, history.health)
         for backlog in self._backlogs:
             backlog.is_decided.set()
+
+    def wait_for_files(self, check_canceled: Callable[[], None]) -> None:
+        """Block until the files have the adopted definitions, except for a file whose writer reports a problem."""
+        for backlog in self._backlogs:
+            writer = self._histories[backlog.definition.name].writer
+            while not (backlog.is_written.wait(_CANCEL_CHECK_INTERVAL_S) or writer.describe_problem()):
+                check_canceled()
 
     def close(self) -> None:
         """Close the files of the histories that are not in force, and delete those that never were. This blocks."""

@@ -26,8 +26,8 @@ async def finish_before_cancel(work: Awaitable[T], within_s: float | None = None
         raise
 
 
-async def run_with_deep_stack(work: Callable[[], T]) -> T:
-    """Run blocking work that calls Oxigraph in a thread of its own. A cancellation does not stop the thread."""
+async def run_in_worker(threads: WorkerThreads, work: Callable[[], T]) -> T:
+    """Run blocking work that calls Oxigraph on one of `threads`. A cancellation does not stop the work."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
 
@@ -41,9 +41,7 @@ async def run_with_deep_stack(work: Callable[[], T]) -> T:
                 cause = cause.__context__
             future.set_exception(error if isinstance(error, Exception) else RuntimeError(repr(error)))
 
-    thread = WorkerThreads(1, "work")
-    thread.submit(run)
-    thread.stop()
+    threads.submit(run)
     return await asyncio.wrap_future(future)
 
 

@@ -64,7 +64,8 @@ class FileKind(Enum):
     OTHER = "*"
 
 
-# What a broker lacks after a file was set aside. A repair leaves the other kinds alone; a stream repairs itself.
+# What a broker lacks after a file was set aside. A repair leaves the other kinds alone. A stream repairs itself,
+# and so do the ages, whose absence would confirm every deletion.
 _LOSS_BY_KIND = {
     FileKind.HISTORY: "the history starts again with the present values",
     FileKind.INPUT: "unless it has a client_id, the input starts a new session, without the messages of the old one",
@@ -74,7 +75,6 @@ _LOSS_BY_KIND = {
     FileKind.SESSION_KEY: "all logins in the web interface end",
     FileKind.RECEIPTS: "only the idempotency keys in the journal are known",
     FileKind.CLOCK: "the clock is compared with the time of the journal's last record",
-    FileKind.AGES: "the maximum ages of the next start count as confirmed",
 }
 
 

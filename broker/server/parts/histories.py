@@ -10,7 +10,7 @@ from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.lifecycle import Change, Reason, Status
 from triplewire.broker.replication import history_edits
 from triplewire.broker.rights import Scope
-from triplewire.broker.runtime.tasks import run_with_deep_stack
+from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
 from triplewire.gates.history import paths
 from triplewire.gates.http.router import Router
@@ -67,8 +67,8 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         from .history_service import HistoryService
 
         self._service = self._service or HistoryService(self.context)
-        change = HistoryChange(self.context, self._service.recorder, sections, transition)
-        await run_with_deep_stack(change.inspect)
+        change = HistoryChange(self.context, self._service, sections, transition)
+        await run_in_worker(self._service.worker, change.inspect)
         return change
 
     def status(self) -> Status:

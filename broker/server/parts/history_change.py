@@ -7,16 +7,17 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 
+from triplewire.broker.errors import BrokerError
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.inspection import Findings, check_file, check_query, inspect_rows
 from triplewire.broker.history.preparation import Preparation
-from triplewire.broker.history.recorder import HistoryRecorder
 from triplewire.broker.history.row_scan import limit_duration
 from triplewire.broker.history.switch import HistorySwitch
 from triplewire.broker.lifecycle import Change, Reason, Transaction
-from triplewire.broker.runtime.tasks import run_with_deep_stack
+from triplewire.broker.runtime.tasks import run_in_worker
 
 from .confirmed_ages import AgesInFile
+from .history_service import HistoryService
 from .part import PartContext, Transition
 from .record_sources import create_record_source
 
@@ -27,14 +28,15 @@ class HistoryChange(Change):
     def __init__(
         self,
         context: PartContext,
-        recorder: HistoryRecorder,
+        service: HistoryService,
         definitions: Mapping[str, HistoryDefinition],
         transition: Transition,
     ) -> None:
         super().__init__()
         self._context = context
         self._store = context.engine.require_embedded_store()
-        self._recorder = recorder
+        self._recorder = service.recorder
+        self._worker = service.worker
         self._definitions = dict(definitions)
         self._transition = transition
         self._is_start = transition.reason is Reason.START
@@ -105,25 +107,32 @@ class HistoryChange(Change):
             yield
         finally:
             await asyncio.to_thread(self._switch.close)
-        self.warnings += await self._ages.save(
-            {
-                f"history.{name}": [] if definition.max_age_us is None else [definition.max_age_us]
-                for name, definition in self._definitions.items()
-                if name not in self._names_with_held_age
-            }
-            | {f"history.{name}": self._ages.get(f"history.{name}") or [] for name in self._names_with_held_age}
-        )
+        self.warnings += await self._ages.save(self._list_confirmed_ages())
+        with contextlib.suppress(BrokerError):  # after a cancellation, the writers continue on their own
+            await asyncio.to_thread(self._switch.wait_for_files, self._transition.check_canceled)
+
+    def _list_confirmed_ages(self) -> dict[str, list[int]]:
+        ages = {}
+        for name, definition in self._definitions.items():
+            key = f"history.{name}"
+            if name in self._names_with_held_age:
+                ages[key] = self._ages.get(key) or []
+            else:
+                ages[key] = [] if definition.max_age_us is None else [definition.max_age_us]
+        return ages
 
     async def _prepare(self, name: str) -> None:
         engine, check_canceled = self._context.engine, self._transition.check_canceled
         is_open = name in self._recorder.histories
         await asyncio.to_thread(self._switch.open_file, name)
         preparation = await engine.compute_on_core(partial(self._start_preparation, name, asyncio.get_running_loop()))
-        needs_rows = await run_with_deep_stack(partial(preparation.replay_records, check_canceled, is_open=is_open))
+        needs_rows = await run_in_worker(
+            self._worker, partial(preparation.replay_records, check_canceled, is_open=is_open)
+        )
         if needs_rows:
             if not self._is_start and self._store.query_evaluator is not None:
                 await engine.compute_on_core(partial(preparation.take_snapshot, self._limit_query(name)))
-            await run_with_deep_stack(partial(preparation.scan_rows, check_canceled))
+            await run_in_worker(self._worker, partial(preparation.scan_rows, check_canceled))
         # A refused reload must not leave the points of its query in an existing file.
         if self._is_start or preparation.file.position is None or not (is_open or needs_rows):
             await engine.compute_on_core(self._recorder.wait_for_commits)

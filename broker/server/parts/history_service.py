@@ -6,6 +6,7 @@ import contextlib
 
 from triplewire.broker.history.edits import Edit
 from triplewire.broker.history.recorder import HistoryRecorder
+from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.gates.history.edit_gate import HistoryEditGate
 from triplewire.gates.history.gate import HistoryGate
 
@@ -17,6 +18,8 @@ class HistoryService:
 
     def __init__(self, context: PartContext) -> None:
         config, engine = context.config, context.engine
+        # It lasts as long as the broker, because a reader process ends with the thread that has forked it.
+        self.worker = WorkerThreads(1, "histories")
         recorder = self.recorder = HistoryRecorder(config.store, engine.require_embedded_store())
         self._read_gate = HistoryGate(
             lambda: recorder.histories, lambda: engine.scheduler, config.scheduler, config.limits
@@ -32,5 +35,6 @@ class HistoryService:
 
     def close(self) -> None:
         """End the reads, commit the waiting points, and close the files."""
+        self.worker.stop()
         with contextlib.closing(self.recorder), contextlib.closing(self.gate):
             self._read_gate.close()

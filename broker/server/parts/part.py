@@ -67,6 +67,7 @@ class Part(abc.ABC, Generic[_Sections]):
         components: The keys that `Status.problems` can have.
         metrics: For each metric, its dotted path in `Status.report`, its name without `triplewire_`, and its
             description. A name that ends with `_total` is a counter, and must never fall (see `SectionTotals`).
+            While the report lacks a path, its metric is not exported.
     """
 
     config_fields: ClassVar[tuple[str, ...]]
@@ -86,6 +87,7 @@ class Part(abc.ABC, Generic[_Sections]):
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> _Sections:
         """Build the enabled sections, and add each to `digests`, or its error to `problems`.
 
+        A digest has its section's full name, such as `triggers.alarm`, by which `Transition.changes` knows it.
         This also runs in a thread and without a broker, so it must not open data or connect anywhere.
         """
 

@@ -42,7 +42,7 @@ class SectionDigests:
     def __init__(self, config: Config) -> None:
         self.local: dict[str, str] = {}
         self.shared: dict[str, str] = {}
-        self._sparql = config.sparql
+        self._config = config
 
     def add(
         self,
@@ -56,12 +56,13 @@ class SectionDigests:
         """Compute the digests of a section.
 
         Args:
-            name: The section's name.
+            name: The section's full name, which starts with its field in `Config`.
             section: The section's settings.
             contents: What the section has read from files, as a value for JSON.
             sparql: The texts that the section interprets with the settings in `[sparql]`, if any.
             is_shared: Whether all brokers on Kafka should have the same section.
         """
+        assert hasattr(self._config, name.partition(".")[0]), f"{name} is not the full name of a section"
         defaults = asdict(type(section)())
         settings = {key: value for key, value in asdict(section).items() if value != defaults[key]}
         meaning = [contents, None if sparql is None else self._describe_sparql_context("\n".join(sparql))]
@@ -77,7 +78,7 @@ class SectionDigests:
         self.shared[name] = _digest([shared_settings, meaning])
 
     def _describe_sparql_context(self, text: str) -> object:
-        sparql = self._sparql
+        sparql = self._config.sparql
         return [sparql.base_iri, sparql.union_default_graph, select_used_prefixes(sparql.prefixes, text)]
 
 

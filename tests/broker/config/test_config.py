@@ -39,14 +39,9 @@ def test_every_setting_is_used_somewhere_in_the_source_code():
         if path.name not in {"config.py", "jpar.py"}
     )
     sections = asdict(Config())
-    for section, name in (
-        ("streams", "events"),
-        ("outputs", "changes"),
-        ("inputs", "updates"),
-        ("triggers", "alarm"),
-        ("retention", "observations"),
-    ):
-        sections[section] = sections[section][name]
+    for section in sections:
+        if isinstance(getattr(Config(), section), dict):
+            (sections[section],) = sections[section].values()
     for section, settings in sections.items():
         for name in settings:
             assert re.search(rf"\.{name}\b", code), f"{section}.{name} is read nowhere"

@@ -40,7 +40,6 @@ COMMON_FILES = [
     "clients.db",
     "keys/*.pem",
     "keys/session.key",
-    "ages.json",
     "clock.json",
 ]
 

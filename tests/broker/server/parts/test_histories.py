@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from support.following import journal, rows
 from support.reloading import write_settings
-from support.value_histories import EX, get_history, observe, parse_rows, read_values, set_value, update
+from support.value_histories import EX, get_history, observe, parse_rows, read_health, read_values, set_value, update
 from support.waiting import wait_until
 
 from triplewire.broker.errors import StoreError
@@ -152,9 +152,13 @@ async def test_updates_and_queries_are_answered_while_a_history_is_prepared(sour
 
     def use_broker():
         assert is_scanning.wait(60)
-        set_value(broker, "a", 2)
-        assert rows(broker, "SELECT ?v { :a :value ?v }") == ["2"]
-        may_continue.set()
+        try:
+            set_value(broker, "a", 2)
+            assert rows(broker, "SELECT ?v { :a :value ?v }") == ["2"]
+            readers = read_health(broker)["readers"]  # the process that has counted the rows is still of use
+            assert (readers["forks"], readers["deaths"]) == (1, 0)
+        finally:
+            may_continue.set()
 
     monkeypatch.setattr(PointTracker, "scan_present_rows", scan_slowly)
     async with serve_broker(source.load(), source=source) as server:
