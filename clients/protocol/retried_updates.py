@@ -7,6 +7,7 @@ flow finds that out with an empty update: a server that counts its quads also re
 
 from __future__ import annotations
 
+import logging
 import os
 import time
 import uuid
@@ -19,6 +20,8 @@ from triplewire.broker.model import QuadCounts, Update
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
 from .flows import ConnectFailed, HttpFlow, Method, SleepStep, SparqlRequestFlows
+
+logger = logging.getLogger("triplewire.clients")
 
 _EMPTY_UPDATE = Update("INSERT DATA {}")
 _MAX_RETRY_DELAY_S = 2.0
@@ -51,6 +54,7 @@ class RetriedUpdateFlows:
         deadline = time.monotonic() + self._settings.timeout_s
         backoff = create_reconnect_backoff(self._settings)
         doubtful_error: ClientError | None = None  # of an attempt that the server may have applied
+        log_level = logging.WARNING
         while True:
             try:
                 if doubtful_error is not None and not (yield from self._recognizes_keys(url, method)):
@@ -66,6 +70,8 @@ class RetriedUpdateFlows:
                     if doubtful_error is None:
                         raise
                     break
+                logger.log(log_level, "an update waits until the server is available: %.300s", error)
+                log_level = logging.DEBUG
             yield SleepStep(delay_s)
         raise doubtful_error
 

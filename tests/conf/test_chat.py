@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 from pyoxigraph import NamedNode
@@ -191,7 +192,7 @@ async def test_message_received_on_two_devices_yields_one_receipt(broker):
 async def test_joining_chat_fails_when_broker_is_unreachable(broker, quick):
     profile = chat_profile(broker, **{"sparql11protocol.port": 1})
     with pytest.raises(ConnectionLost):
-        await ChatClient(profile, "Anna", settings=quick).__aenter__()
+        await ChatClient(profile, "Anna", settings=replace(quick, timeout_s=0.2)).__aenter__()
 
 
 @pytest.mark.slow

@@ -24,7 +24,7 @@ class ScriptedSubscription:
         self.calls = 0
         self.followed = McpSubscription("n", "SELECT ?v {}", "ws://b/", McpLimits(**limits), self._called)
         self.live = self.followed.broker_subscription = LiveQuery(Query("SELECT ?v {}"), None, self.followed)
-        self.live.results.vars = ("v",)
+        self.live.results.apply_delta(BindingsDelta(("v",), Counter(), Counter()))
 
     def change(self, added=(), removed=()):
         rows = (Counter((Literal(text),) for text in texts) for texts in (added, removed))
