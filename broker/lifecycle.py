@@ -1,5 +1,8 @@
 """The life cycle of the *parts* of a broker, which are the features whose settings can be reloaded.
 
+A *section* is one table of the settings, such as `[triggers.alarm]`. A *takeover* makes a broker the writer on Kafka,
+and its *term* lasts until it stops being the writer.
+
 Theory of operation. A part is created without any section, so **a start is a reload from nothing**. A start, a reload
 and a takeover on Kafka all take the parts, in a fixed order, through the same phases:
 

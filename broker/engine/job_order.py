@@ -1,4 +1,4 @@
-"""The order in which the core takes its jobs: first in, first out, except that no write waits for a whole crowd.
+"""The order in which the core takes its jobs: first in, first out, except that writes can overtake subscribers.
 
 After a restart, a thousand clients subscribe at once. So subscribers' requests have a lane of their own. Once that lane
 has held up the other one for a moment, the jobs that wait in the other lane go ahead. Each lane keeps its order, and

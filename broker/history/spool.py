@@ -13,7 +13,7 @@ _MAX_BYTES_IN_MEMORY = 1024 * 1024
 
 
 class Spool(Generic[_T]):
-    """Items in a temporary file. One thread adds them, and afterwards any one may read them. Both raise `OSError`."""
+    """Items in a temporary file, for one thread at a time. Add all before reading any. Either can raise `OSError`."""
 
     def __init__(self) -> None:
         self._file = tempfile.SpooledTemporaryFile(_MAX_BYTES_IN_MEMORY)  # noqa: SIM115 - the finalizer closes it

@@ -53,7 +53,7 @@ class HistorySwitch:
         ]
 
     def open_file(self, name: str) -> None:
-        """Open the file of a history, or wait until the open one has its queue. Raise `BrokerError` if that fails."""
+        """Open the file of a history, or flush its queue if it is open already. Raise `BrokerError` if that fails."""
         if name in self._earlier:  # the queue may still hold the switch of the previous reload
             _flush(self._earlier[name])
             return
@@ -100,7 +100,7 @@ class HistorySwitch:
             backlog.is_decided.set()
 
     def adopt(self, held_names: Container[str]) -> None:
-        """Let the files follow the new definitions. The histories in `held_names` delete no points for their age."""
+        """Allow the writers to apply the new definitions. `max_age` is not enforced for those in `held_names`."""
         self._is_adopted = True
         for name, history in self._earlier.items():
             history.is_closed = history is not self._histories.get(name)

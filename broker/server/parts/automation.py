@@ -51,7 +51,7 @@ class AutomationSections:
 
 
 class AutomationPart(Part[AutomationSections]):
-    """The `Automation` of a broker, which wraps the core from the first moment at which it has work."""
+    """The owner of a broker's `Automation`, which is created and wrapped around the core when first needed."""
 
     config_fields = components = ("triggers", "retention")
     metrics = _METRICS
@@ -85,7 +85,7 @@ class AutomationPart(Part[AutomationSections]):
         return sections
 
     async def plan(self, sections: AutomationSections, transition: Transition) -> Change | None:
-        """Find the policies that delete more than the operator has confirmed."""
+        """Plan the change. A policy that deletes more than the operator has agreed to needs a confirmation."""
         if self.context.engine.embedded_store is None:
             return None
         if transition.reason is Reason.START and (cluster := self.context.replication.cluster) is not None:

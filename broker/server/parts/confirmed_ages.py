@@ -1,4 +1,7 @@
-"""The maximum ages to which the operator has agreed, so that a restart does not confirm what a reload would refuse."""
+"""The values of `max_age` that the operator has confirmed for retention policies and histories.
+
+A shorter age deletes data, so a reload needs `--yes`. The ages are persisted so that a restart cannot bypass that.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ class ConfirmedAges(Protocol):
 
 
 class AgesInFile:
-    """The `ConfirmedAges` in a directory. If its name is empty, the data does not outlast the broker either."""
+    """The `ConfirmedAges` in a file. If `directory` is "", the broker persists no data, so nothing is saved."""
 
     def __init__(self, directory: str) -> None:
         self._path = Path(directory, AGES_FILE_NAME) if directory else None

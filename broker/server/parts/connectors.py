@@ -108,7 +108,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         if config.store.data or config.journal.kafka:
             path = f"{config.paths.journal}{forwarded_posts.SUBPATH}"
             router.add_route(path, wrappers.wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
-        if INPUTS_URL_PATH in astuple(config.paths):  # the operator has given it another use
+        if INPUTS_URL_PATH in astuple(config.paths):  # the operator has assigned this path to another endpoint
             return
         input_gate = post_gate.PostGate(self._connectors, post_router.deliver)
         router.add_route(

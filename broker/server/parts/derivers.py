@@ -1,4 +1,4 @@
-"""The part for inference and validation."""
+"""The part for the *derivers*: inference and validation, which derive graphs from the asserted data."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class _DeriversChange(Change):
 
     def commit(self, transaction: Transaction) -> None:
         config = self._transition.config
-        if self._transition.reason is Reason.START:  # which counts as no update
+        if self._transition.reason is Reason.START:  # what a start writes does not count as an update
             start_derivers(self._store, config, self._sections)
         else:
             swap = DeriverSwap(self._store, config, self._sections, self._transition.changes.unchanged)

@@ -1,4 +1,4 @@
-"""The change of a broker's histories, which gives each step of `broker/history/preparation.py` to its thread."""
+"""The `Change` for histories, which runs each step of `broker/history/preparation.py` on the proper thread."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from .record_sources import create_record_source
 
 
 class HistoryChange(Change):
-    """The step to the histories of `definitions`. Call `inspect` first."""
+    """A change that replaces the open histories with those of `definitions`. Call `inspect` first."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class HistoryChange(Change):
     # --- planning, in a thread ----------------------------------------------------------------------------------
 
     def inspect(self) -> None:
-        """Find the confirmations and warnings, and leave out what must be held.
+        """Collect the confirmations and warnings. With `must_hold`, leave out whatever needs a confirmation.
 
         Raises:
             InvalidSetting, BrokerError: A query fails, or a file cannot be used for it.
@@ -89,9 +89,9 @@ class HistoryChange(Change):
         check_query(definition, self._store)
         if self._is_start and not file.fingerprint:  # no earlier query is known, so this one may have been in force
             return Findings()
-        return inspect_rows(definition, file, self._store, self._limit_query(definition.name))
+        return inspect_rows(definition, file, self._store, self._create_abort_check(definition.name))
 
-    def _limit_query(self, name: str) -> Callable[[], None]:
+    def _create_abort_check(self, name: str) -> Callable[[], None]:
         check = self._transition.check_canceled
         return check if self._is_start else limit_duration(name, self._context.config.limits.query_s, check)
 
@@ -131,7 +131,7 @@ class HistoryChange(Change):
         )
         if needs_rows:
             if not self._is_start and self._store.query_evaluator is not None:
-                await engine.compute_on_core(partial(preparation.take_snapshot, self._limit_query(name)))
+                await engine.compute_on_core(partial(preparation.take_snapshot, self._create_abort_check(name)))
             await run_in_worker(self._worker, partial(preparation.scan_rows, check_canceled))
         # A refused reload must not leave the points of its query in an existing file.
         if self._is_start or preparation.file.position is None or not (is_open or needs_rows):
@@ -148,5 +148,5 @@ class HistoryChange(Change):
         self._switch.commit()
 
     def adopt(self) -> None:
-        """Let the files follow the new definitions."""
+        """Allow the histories' writers to apply the new definitions to their files."""
         self._switch.adopt(self._names_with_held_age)

@@ -14,11 +14,14 @@ from .part import PartContext
 
 
 class HistoryService:
-    """What lasts from a broker's first history until its stop. Create it on the event loop, and call `close`."""
+    """The recorder, gates and worker thread that all histories share. They last until the broker calls `close`.
+
+    Create the service on the event loop.
+    """
 
     def __init__(self, context: PartContext) -> None:
         config, engine = context.config, context.engine
-        # It lasts as long as the broker, because a reader process ends with the thread that has forked it.
+        # The thread lasts as long as the broker, because a reader process ends with the thread that has forked it.
         self.worker = WorkerThreads(1, "histories")
         recorder = self.recorder = HistoryRecorder(config.store, engine.require_embedded_store())
         self._read_gate = HistoryGate(

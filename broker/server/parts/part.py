@@ -45,8 +45,8 @@ class Transition:
     Attributes:
         config: The new settings.
         changes: How their sections differ from those in force. At a start, all are added.
-        must_hold: Whether the change will be committed although no one has agreed to its `confirmations`, as at a
-            start. The part must then leave out what those describe.
+        must_hold: Whether the part must hold back the harmful actions that `Change.confirmations` lists, and apply
+            only the rest. A start or a takeover cannot wait for the operator to confirm them.
         check_canceled: Raises if the broker is stopping or taking over. Slow work calls it often, on any thread.
     """
 
@@ -100,7 +100,7 @@ class Part(abc.ABC, Generic[_Sections]):
         """
 
     def running(self) -> contextlib.AbstractAsyncContextManager[None]:
-        """Return the context in which the part works on its own, with `context.supervisor` for its loops.
+        """Return the context in which the part runs its background tasks, under `context.supervisor`.
 
         The broker enters it once its ports are open, also on a follower. On Kafka, it does so for each term as the
         writer. Reloads can happen inside and outside of the context.

@@ -26,7 +26,7 @@ class PrefixesPart(Part[SparqlConfig]):
 
     @classmethod
     def take_settings(cls, running: Config, loaded: Config) -> Config:
-        """Return the `running` settings with the prefixes that only `loaded` has."""
+        """Return the `running` settings plus the prefixes that are new in `loaded`."""
         prefixes = loaded.sparql.prefixes | running.sparql.prefixes
         return replace(running, sparql=replace(running.sparql, prefixes=prefixes))
 
@@ -37,7 +37,7 @@ class PrefixesPart(Part[SparqlConfig]):
         return config.sparql
 
     async def plan(self, sections: SparqlConfig, _transition: Transition) -> Change | None:
-        """Return the change that adds the new prefixes. The store was opened with those of the start."""
+        """Return the change that adds the new prefixes. At a start, the store already has them all."""
         store = self.context.engine.store
         added_names = [name for name in sections.prefixes if name not in store.sparql_config.prefixes]
         for name in added_names:

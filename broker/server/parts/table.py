@@ -13,8 +13,8 @@ from .histories import HistoriesPart
 from .part import Part
 from .prefixes import PrefixesPart
 
-# Each phase visits the parts in this order. A part whose commit can fail belongs before the derivers, and any other one
-# before the connectors.
+# Each phase visits the parts in this order. Insert a new part before the derivers if its commit can fail, and
+# otherwise before the connectors.
 PARTS: tuple[type[Part[Any]], ...] = (
     PrefixesPart,  # first, because the others may use a new prefix
     HistoriesPart,  # before any write, so that the new queries record it

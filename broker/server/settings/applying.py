@@ -27,7 +27,7 @@ _HOW_TO_CONFIRM = "if that is intended, run `triplewire reload --yes`"
 class SettingsApplier:
     """The owner of a broker's parts and of the settings that they have in force.
 
-    Only a reload can confirm a change. So unless the broker `can_reload`, its start counts as confirmed.
+    Only a reload can confirm a change. So if `can_reload` is false, every change counts as confirmed.
 
     Attributes:
         settings: The settings in force. Until the start has been applied, they have no sections.
@@ -41,7 +41,7 @@ class SettingsApplier:
         self._lock = asyncio.Lock()
         self._attempt: _Attempt | None = None
         self._is_stopping = False
-        self._held_by_part: dict[Part[Any], list[str]] = {}
+        self._unconfirmed_by_part: dict[Part[Any], list[str]] = {}
         self._listeners: list[Callable[[SectionChanges], None]] = []
 
     def add_listener(self, on_applied: Callable[[SectionChanges], None]) -> None:
@@ -59,7 +59,7 @@ class SettingsApplier:
         """Take all parts through the phases. A cancellation ends the slow work, but never interrupts a commit.
 
         Args:
-            reason: The occasion.
+            reason: Whether this is a start, a reload or a takeover.
             settings: The new settings, by default those in force.
             report: Receives what has changed. It says whether this is a dry run, and may have deletions already.
             is_confirmed: Whether the operator agrees to all confirmations.
@@ -105,7 +105,7 @@ class SettingsApplier:
             await self._commit(changes.values())
             self.settings = settings
             for part, change in changes.items():
-                self._held_by_part[part] = change.confirmations if transition.must_hold else []
+                self._unconfirmed_by_part[part] = change.confirmations if transition.must_hold else []
                 change.adopt()
             for listener in self._listeners:
                 listener(transition.changes)
@@ -139,7 +139,7 @@ class SettingsApplier:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Let the parts work on their own while the block runs. On Kafka, they do so after each takeover."""
+        """Run the parts' background tasks during the block. On Kafka, they run only while this broker is the writer."""
         context = self._context
         async with contextlib.AsyncExitStack() as stack:
             if context.replication.cluster is None:
@@ -152,7 +152,7 @@ class SettingsApplier:
 
     @contextlib.asynccontextmanager
     async def _term(self) -> AsyncIterator[None]:
-        """Take over as the writer. No one is there to see a refusal, so each part that fails is tried again."""
+        """Run the parts for one term as the writer. No caller could handle an error, so a failed part is restarted."""
         self._cancel_attempt(Overloaded("this broker is taking over as the writer; reload again"))
         await self.apply(Reason.TAKEOVER)
         async with contextlib.AsyncExitStack() as stack:
@@ -172,7 +172,7 @@ class SettingsApplier:
 
     def status(self) -> Status:
         """Report the changes that wait for a confirmation."""
-        held = "; ".join(text for texts in self._held_by_part.values() for text in texts)
+        held = "; ".join(text for texts in self._unconfirmed_by_part.values() for text in texts)
         problem = f"not in force until confirmed: {held}; {_HOW_TO_CONFIRM}, or else correct the settings and reload"
         return Status(problems={"settings": problem if held else ""})
 

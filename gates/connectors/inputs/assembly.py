@@ -23,7 +23,9 @@ from .submission import UpdateSubmitter
 def assemble_input(
     name: str, settings: InputSettings, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
 ) -> InputConnector:
-    """Create an input without running it. It submits to `writes`, whose store may be one that `recognizes_keys`.
+    """Create an input without running it.
+
+    `recognizes_keys` says whether the store deduplicates updates by idempotency key. A remote store does not.
 
     Raises:
         ConfigError: A file or a library is missing.

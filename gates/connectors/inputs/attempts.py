@@ -1,4 +1,4 @@
-"""The repetition of an input's failed steps."""
+"""Retries with back-off for an input's failed operations."""
 
 from __future__ import annotations
 

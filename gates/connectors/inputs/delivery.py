@@ -23,12 +23,12 @@ class DeliveryState(enum.Enum):
 
 @dataclass(slots=True)
 class Delivery:
-    """A received message, and what an input has made of it so far.
+    """A received message, and the state of its processing.
 
     Attributes:
         idempotency_key: The key of the message's update, which stays the same if the message is converted again.
         may_be_applied: Whether an earlier delivery, or an attempt with an unknown outcome, may have been applied.
-        converted_with: The settings that `updates` and `skipped_element_count` come from, once there are any.
+        converted_with: The settings that `updates` and `skipped_element_count` come from, or None before conversion.
     """
 
     message: InputMessage

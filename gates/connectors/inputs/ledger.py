@@ -119,7 +119,10 @@ class InputLedger:
         self._refusals.is_timing_out = True
 
     def record_outcome(self, *, is_refused: bool) -> bool:
-        """Add a message to the recent ones, in the order of arrival. Return whether that calls for `mark_urgent`."""
+        """Track the share of recent messages that were refused. Call this in the order of their arrival.
+
+        Return whether so many were refused that the caller should call `mark_urgent`.
+        """
         self._refusals.record_outcome(is_refused=is_refused)
         return is_refused and self._refusals.is_refusing_most
 

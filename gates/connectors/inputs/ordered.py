@@ -1,4 +1,4 @@
-"""Applies the messages of a source in order, and each exactly once.
+"""Applies the messages of a source in order and exactly once.
 
 The messages that were received together are converted together, and one transaction persists their idempotency keys.
 After a reload, those that are still pending are converted again, and keep their keys.
@@ -40,7 +40,7 @@ class OrderedApplier:
         self._attempts = attempts
 
     async def apply_next(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
-        """Convert the pending deliveries unless `settings` have done so already, and apply their first batch."""
+        """Convert the pending deliveries with `settings` if that is still to do, and apply their first batch."""
         if deliveries[0].converted_with is not settings:
             await self._convert(list(_select_pending(deliveries)), settings)
         if batch := _take_batch(_select_pending(deliveries), settings.config.batch):

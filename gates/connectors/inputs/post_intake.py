@@ -8,7 +8,7 @@ set-aside message is applied late and would break that order.
 A message whose update times out is set aside too. Its status 504 invites the sender to repeat it. If the sender has
 given no key, a repetition is therefore recognized by its body, and takes the place of the stored message.
 
-The operator's retry has the rights to all graphs. So a message is not set aside if its sender lacks some of them.
+The operator's retry has the rights to all graphs. So a message is not set aside if its sender has fewer rights.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class PostIntake:
             try:
                 return await self._apply_message(post, message, keys, settings)
             except UpdateTimedOut as error:
-                key = await self._state_file.call(_identify_repetitions, post, keys)
+                key = await self._state_file.call(_derive_deduplication_key, post, keys)
                 await self._refuse(post, Refusal(message, describe_refusal(error), key, keys.retry_key))
                 self._ledger.record_timeout()
                 raise
@@ -116,7 +116,7 @@ class PostIntake:
     async def _remove_stored_copy(self, post: Post, keys: _PostKeys) -> None:
         set_aside = self._state_file.set_aside
         with suppress(StoreError):  # the update was applied, so the sender must not be told to repeat it
-            await self._state_file.call(lambda: set_aside.remove_delivery(_identify_repetitions(post, keys)))
+            await self._state_file.call(lambda: set_aside.remove_delivery(_derive_deduplication_key(post, keys)))
 
     async def _refuse(self, post: Post, refusal: Refusal) -> None:
         """Count a refusal, and store the message in place of an earlier one with the same key."""
@@ -135,7 +135,7 @@ def _derive_keys(post: Post, settings: InputSettings) -> _PostKeys:
     return _PostKeys(key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,))))
 
 
-def _identify_repetitions(post: Post, keys: _PostKeys) -> str:
+def _derive_deduplication_key(post: Post, keys: _PostKeys) -> str:
     """Return a delivery key that a post shares with its sender's repetitions of it."""
     if keys.delivery_key and post.sender != OWNER_OF_GENERATED_KEYS:
         return keys.delivery_key

@@ -81,7 +81,7 @@ class SourceIntake:
         await self._source.acknowledge(messages[acknowledged_count:])
 
     async def _remove_finished_deliveries(self) -> None:
-        """Remove the deliveries before the first pending one, and persist it if too many of them were refused."""
+        """Remove the deliveries before the first pending one, and flag a problem if too many were refused."""
         is_urgent = False
         while self._deliveries and self._deliveries[0].state is not DeliveryState.PENDING:
             is_refused = self._deliveries.popleft().state is DeliveryState.REFUSED

@@ -9,7 +9,7 @@ of an internal error                       three
 its own work exceeds `limits.update_s`     three; but one for a batch, or if the previous update was given up
 =========================================  ===================================================================
 
-An update that times out has held up all other clients. So the input then rests for as long as the attempt has taken.
+An update that times out has held up all other clients. So the input then waits for as long as the attempt has taken.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ class SettingsReplaced(Exception):
 
 
 class UpdateSubmitter:
-    """The sender of one input's updates to `update_executor`, whose store may be one that `recognizes_keys`."""
+    """The sender of one input's updates, which retries them as the table above says.
+
+    `recognizes_keys` says whether the store deduplicates updates by idempotency key. A remote store does not.
+    """
 
     def __init__(
         self, update_executor: WriteExecutor, settings: SettingsSwitch, attempts: Attempts, *, recognizes_keys: bool
@@ -49,7 +52,7 @@ class UpdateSubmitter:
         self._attempts = attempts
         self._recognizes_keys = recognizes_keys
         self._timeout_count = 0  # of single messages, since the last success
-        self._rest_ends_at = 0.0
+        self._cooldown_ends_at = 0.0
         settings.add_listener(self._forget_timeouts)
 
     async def submit(self, batch: Sequence[Delivery]) -> UpdateResult | None:
@@ -88,7 +91,7 @@ class UpdateSubmitter:
         """Return whether an update with the key of a delivery was applied.
 
         The store looks a key up before it runs an update, and does not remember the key of an update that fails. So an
-        update that must fail asks for the key without using it.
+        update that is certain to fail, such as dropping a nonexistent graph, tests the key without consuming it.
         """
         if not (delivery.may_be_applied and delivery.idempotency_key and self._recognizes_keys):
             return False
@@ -101,8 +104,8 @@ class UpdateSubmitter:
 
     async def _submit_once(self, batch: Sequence[Delivery], update: Update) -> UpdateResult | None:
         await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
-        if (rest_s := self._rest_ends_at - time.monotonic()) > 0:
-            await self._settings.sleep(rest_s)
+        if (cooldown_s := self._cooldown_ends_at - time.monotonic()) > 0:
+            await self._settings.sleep(cooldown_s)
         async with self._settings.hold() as settings:
             if settings is not batch[0].converted_with:
                 raise SettingsReplaced
@@ -111,7 +114,7 @@ class UpdateSubmitter:
                 return await self._update_executor.submit(update)
             except UpdateTimedOut:
                 now = time.monotonic()
-                self._rest_ends_at = now + (now - started_at)
+                self._cooldown_ends_at = now + (now - started_at)
                 raise
             except Exception as error:
                 for delivery in batch:
@@ -120,4 +123,4 @@ class UpdateSubmitter:
 
     def _forget_timeouts(self, _: InputSettings) -> None:
         self._timeout_count = 0
-        self._rest_ends_at = 0.0
+        self._cooldown_ends_at = 0.0

@@ -5,6 +5,7 @@
 // only a new socket has new cookies. So the client treats a refused login like a lost connection: it opens a new
 // socket, gets a new token, and resumes.
 //
+// A subscription has two identifiers: the client chooses its "alias", and the broker assigns its "spuid".
 // subscription.js has the phases of a subscription, and steps.js decides when the application sees a notification.
 
 import { RetryTimer } from "./backoff.js";
@@ -18,7 +19,7 @@ const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_TOO_LARGE = 1009;
 const CLOSE_RESUMABLE = 4000; // the broker retains the subscriptions for a while
 const CLOSE_HANDSHAKE_TOKEN_ENDED = 4010;
-// About 30 seconds of retries. A limit in time would also pass during an outage, or in a sleeping tab.
+// About 30 seconds of retries. A time limit would also expire during an outage, or in a sleeping tab.
 const MAX_REFUSED_TOKENS = 12;
 const MAX_TIMEOUTS = 3; // of a query that has never had results, and may simply be too slow
 const MIN_RENEWAL_MS = 500;
@@ -38,7 +39,7 @@ export class Connection {
   #subscriptionsByAlias = new Map();
   #aliasCount = 0;
   #aliasesToCancel = [];
-  #endingSpuids = new Set();
+  #endingSpuids = new Set(); // those whose unsubscribe request has no reply yet
   #reconnectTimer = new RetryTimer(() => this.#socket.open());
   #requestTimer = new RetryTimer(() => {
     for (const subscription of this.#inPhase("delayed")) subscription.phase = "due";
@@ -200,7 +201,7 @@ export class Connection {
     const subscription = this.#findSubscription(message);
     this.#endingSpuids.delete(message.alias);
     if (!message.alias && !message.spuid) {
-      // Any other error without a name is an older broker's response to a ping.
+      // Any other error without an alias or a spuid is an older broker's response to a ping.
       if (isTemporary(error)) this.#retryLater(this.#inPhase("requested"), error);
     } else if (error.status === 401) {
       this.#handleRefusedToken(error);

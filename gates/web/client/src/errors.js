@@ -1,6 +1,6 @@
-// The client's errors, and which of them may pass.
+// The client's errors, and which of them are temporary.
 
-// The codes are needed because a WebSocket has them with SEPA's status 500.
+// The status alone is not enough: over a WebSocket, these errors have the status 500, as in SEPA's protocol.
 const TEMPORARY_CODES = new Set(["too_many_requests", "overloaded", "shutting_down", "timeout", "sparql11_endpoint"]);
 const TEMPORARY_STATUSES = new Set([429, 502, 503, 504]);
 

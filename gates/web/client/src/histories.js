@@ -40,7 +40,7 @@ export async function fetchHistories(request) {
 export async function fetchPoints(request, toRow, name, options) {
   if (!/^[\w-]+$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not the name of a history`);
   const parameters = new URLSearchParams(Object.entries(options).flatMap(serializePointOption));
-  if (!options.combine && options.order !== "time") parameters.set("limit", POINTS_PER_PAGE); // those have no pages
+  if (!options.combine && options.order !== "time") parameters.set("limit", POINTS_PER_PAGE); // others are not paged
   const rows = [];
   const missing = new Set();
   for (;;) {

@@ -54,7 +54,7 @@ export class Outbox {
   }
 
   async #deliver(update) {
-    // The wait in a queue that moves does not count.
+    // Time in the queue does not count against `retryMs` while the broker responds to the earlier updates.
     const deadline = Math.max(update.queuedAt, this.#respondedAt) + this.#retryMs;
     let mayBeApplied = false;
     let upstreamError; // from a follower's leader, or from a remote store, which would apply a retry again
@@ -76,10 +76,10 @@ export class Outbox {
         error.mayBeApplied = mayBeApplied;
         if (error.code === "sparql11_endpoint") upstreamError ??= error;
         const now = performance.now();
-        const mayPass = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
-        if (!mayPass) this.#respondedAt = now;
+        const isRetryable = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
+        if (!isRetryable) this.#respondedAt = now;
         else if (now >= deadline) this.#gaveUpAt = now;
-        if (!mayPass || now >= deadline) throw error;
+        if (!isRetryable || now >= deadline) throw error;
         await new Promise(resolve => setTimeout(resolve, Math.min(computeRetryDelay(failures), deadline - now)));
         if (!isSent) update.token = update.login.getToken();
         else if (error.status === 401) update.token = replaceToken(update.login, await update.token);

@@ -1,8 +1,8 @@
 // When the application gets to see the notifications of a connection.
 //
 // The broker sends a "step" message when all subscriptions of a socket are at the same point of the update sequence.
-// Notifications are published only then, so that two lists never disagree. An older broker sends no steps, and each of
-// its notifications is published at once.
+// Notifications are published only then, so that two subscriptions never disagree. An older broker sends no steps, and
+// each of its notifications is published at once.
 //
 // After a lost socket, the subscriptions resume one by one. Publishing is held back until all have their reply, but not
 // for long, so that a slow query delays no other.
@@ -23,7 +23,7 @@ export class Steps {
   #getSubscriptions;
   #unpublished = new Set(); // the subscriptions whose results or status the next step changes
   #isWithinStep = false;
-  #behindSpuids = new Set();
+  #behindSpuids = new Set(); // the subscriptions whose results the broker is still computing
   #resuming = new Set(); // the subscriptions for whose reply publishing is held back
   #holdTimer;
   #lastSync = { id: 0 };

@@ -8,7 +8,8 @@
 // | delayed   | To be requested again after a temporary error.     | due                     |
 // | failed    | Refused for good, at least for this token.         | due, with another token |
 //
-// A lost socket makes all but the failed subscriptions due.
+// A lost socket makes all but the failed subscriptions due. If no token can be obtained, the due ones become delayed or
+// failed.
 //
 // No method but `report` calls the observer. So the connection can change several subscriptions before the application
 // learns of any.
