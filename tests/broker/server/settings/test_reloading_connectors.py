@@ -140,8 +140,8 @@ async def test_replaced_parts_are_freed(tmp_path, mosquitto, receiver):
     async def count_after_reloads(numbers):
         for number in numbers:
             write(number)
-            assert len((await brokers[0].reload_settings(is_dry_run=False, is_confirmed=False))["changed"]) == 6
-        await brokers[0].scheduler.call_on_core()
+            assert len((await brokers[0].reloader.reload(is_dry_run=False, is_confirmed=False))["changed"]) == 6
+        await brokers[0].engine.scheduler.call_on_core()
         gc.collect()
         return Counter(type(each).__name__ for each in gc.get_objects() if type(each).__name__ in replaced_types)
 
