@@ -16,11 +16,9 @@ _XML_FORMATS = (QueryResultsFormat.XML, RdfFormat.RDF_XML)
 class _Sink(Protocol):
     def write(self, data: bytes, /) -> object: ...
 
-    def flush(self) -> None: ...
-
 
 class _EscapingSink:
-    def __init__(self, sink: _Sink) -> None:
+    def __init__(self, sink: IO[bytes]) -> None:
         self._sink = sink
 
     def write(self, data: bytes) -> int:
@@ -32,8 +30,9 @@ class _EscapingSink:
 
 
 def keep_carriage_returns(sink: _Sink, format_: QueryResultsFormat | RdfFormat) -> IO[bytes]:
-    """Return the file into which Oxigraph must serialize this format. It has only `write` and `flush`."""
-    return cast("IO[bytes]", _EscapingSink(sink) if format_ in _XML_FORMATS else sink)
+    """Return the file into which Oxigraph must serialize this format. Oxigraph needs only `write` and `flush`."""
+    file = cast("IO[bytes]", sink)
+    return cast("IO[bytes]", _EscapingSink(file)) if format_ in _XML_FORMATS else file
 
 
 def escape_carriage_returns(document: bytes, format_: QueryResultsFormat | RdfFormat) -> bytes:

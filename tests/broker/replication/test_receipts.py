@@ -74,7 +74,7 @@ async def test_follower_confirms_a_sync_only_when_it_has_the_update_that_its_lea
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_brokers_on_kafka_confirm_and_count_each_others_updates(sharing):
-    first, second = sharing.start(2)
+    first, second = sharing.start(), sharing.start()
     sharing.writer()
     for name, (updated, subscribed) in {"client": (first, second), "other": (second, first)}.items():
         with Subscriber(subscribed.ws) as subscriber:
