@@ -40,7 +40,7 @@ from triplewire.broker.runtime.file_copies import copy_file, copy_locked_databas
 from .side_files import FileKind, SideFile, is_within, list_outside_locations, list_side_files
 
 # These are in every backup.
-_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK}
+_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES}
 _NO_SETTINGS_NOTE = "without --config, the backup lacks any state that a `directory` setting places elsewhere"
 
 

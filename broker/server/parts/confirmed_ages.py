@@ -6,6 +6,7 @@ A shorter age deletes data, so a reload needs `--yes`. The ages are persisted so
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
 from pathlib import Path
@@ -19,6 +20,7 @@ log = logging.getLogger("triplewire.broker.settings")
 
 AGES_FILE_NAME = "ages.json"
 _NAMESPACE = "ages"
+_OTHER_KEYS = "*"  # only in a file that has replaced a damaged one, whose keys are unknown
 
 
 class ConfirmedAges(Protocol):
@@ -40,11 +42,11 @@ class AgesInFile:
     def get(self, key: str) -> list[Any] | None:
         """Implement `ConfirmedAges`."""
         entries = self._read()
-        return [] if entries is None else entries.get(key)
+        return entries.get(key, entries.get(_OTHER_KEYS))
 
     async def save(self, entries: dict[str, list[Any]]) -> list[str]:
         """Implement `ConfirmedAges`."""
-        stored = self._read() or {}
+        stored = self._read()
         if self._path is not None and stored | entries != stored:
             try:
                 await asyncio.to_thread(write_atomically, self._path, json.dumps(stored | entries).encode())
@@ -52,14 +54,14 @@ class AgesInFile:
                 return [f"cannot write {self._path}, so a start may ask for a confirmation again: {error.strerror}"]
         return []
 
-    def _read(self) -> dict[str, list[Any]] | None:
+    def _read(self) -> dict[str, list[Any]]:
         try:
             return {} if self._path is None else decode_ages(self._path.read_bytes())
         except FileNotFoundError:
             return {}
         except (OSError, ValueError) as error:
             log.warning("ignoring %s: %s", self._path, error)
-            return None
+            return {_OTHER_KEYS: []}
 
 
 class AgesInKafka:
@@ -72,8 +74,13 @@ class AgesInKafka:
 
     def get(self, key: str) -> list[Any] | None:
         """Implement `ConfirmedAges`."""
-        text = self._texts.get(key)
-        return None if text is None else list(json.loads(text))
+        if (text := self._texts.get(key)) is None:
+            return None
+        with contextlib.suppress(ValueError):
+            if isinstance(ages := json.loads(text), list):
+                return ages
+        log.warning("ignoring the damaged ages of %s in Kafka", key)
+        return []
 
     async def save(self, entries: dict[str, list[Any]]) -> list[str]:
         """Implement `ConfirmedAges`."""

@@ -9,6 +9,8 @@ import pytest
 from support.sharing import send_update
 from support.waiting import wait_until
 
+from triplewire.clients import cli
+
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 RULE = "CONSTRUCT {{ ?s a <urn:{}> }} WHERE {{ ?s <urn:t> ?t }}"
@@ -42,6 +44,7 @@ def test_replica_names_differing_sections_but_not_paths_secrets_or_histories(sha
     )
     policy = ["retention.old.time_property=urn:at", "retention.old.max_age=P1D"]
     other = start("c", TRIGGER.format(31), "inference.rules=", *policy)
+    assert cli.run(["reload", "--yes", "--url", other.http]) == 0  # its start has held the policy back
     differences = ["inference", "retention.old", "triggers.warm"]
     wait_until(lambda: list_differences(sharing, other) == differences)
     assert list_differences(sharing, first) == list_differences(sharing, equal) == []
