@@ -79,6 +79,7 @@ def data(tmp_path):
     HistoryFile.open(directory / "streams/a.items", "source")[0].close()
     create_clients_and_keys(directory)
     write_receipt_checkpoint(directory, 10, [])
+    (directory / "ages.json").write_text("{}")
     (directory / "future/secret").touch(0o400)
     return directory
 
@@ -108,7 +109,7 @@ def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tm
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
 
-@pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items"])
+@pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items", "ages.json"])
 def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, tmp_path, capsys, pattern):
     assert run("backup", "--complete", data, tmp_path / "whole") == 0
     name = str(fill_with_zeros(data, pattern).relative_to(data))
