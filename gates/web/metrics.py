@@ -18,6 +18,12 @@ from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
 
 from .exposition import MetricsExporter, build_metric, create_build_info_metric
 
+# Relays and trackers have no parts, but their released metrics include these components.
+_DEFAULT_COMPONENTS = (
+    *HEALTH_COMPONENTS,
+    *("inputs", "outputs", "triggers", "retention", "inference", "validation", "history"),
+)
+
 CERTIFICATE_METRIC = ("certificate_remaining_seconds", "Time until the TLS certificate or its chain expires")
 # The metrics of a relay in an overlay, in the same form as the table below.
 RELAY_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
@@ -148,7 +154,7 @@ class BrokerMetrics:
         self,
         get_broker_health: Callable[[], dict[str, Any]],
         meters: tuple[Collector, ...],
-        components: Iterable[str] = HEALTH_COMPONENTS,
+        components: Iterable[str] = _DEFAULT_COMPONENTS,
         part_metrics: Iterable[tuple[str, str, str]] = (),
     ) -> None:
         self._components = tuple(components)
@@ -175,7 +181,7 @@ class BrokerMetrics:
 
 
 def collect_component_failure_gauge(
-    problems: Container[str] | None, components: Iterable[str] = HEALTH_COMPONENTS
+    problems: Container[str] | None, components: Iterable[str] = _DEFAULT_COMPONENTS
 ) -> Iterator[Metric]:
     """Yield a gauge that is 1 for each component of the broker named in `problems`, and 0 for the healthy ones."""
     if problems is None:
