@@ -133,6 +133,14 @@ def test_status_outlasts_an_unreachable_store_and_a_lost_socket(run):
     """)
 
 
+def test_query_that_starts_during_an_outage_has_the_error_at_once(run):
+    run("""
+      await follow(ALL);
+      sockets[0].onerror();
+      assert((await follow("ASK {}"))[0].error instanceof ConnectionLost);
+    """)
+
+
 def test_invalid_slow_or_oversized_query_fails_alone(run):
     run("""
       const states = await follow(ALL);

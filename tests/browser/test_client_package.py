@@ -33,7 +33,8 @@ MOVE_BACK_AND_FORTH = """async () => {
   commits.length = renderedRows.length = 0;
   for (let move = 0; move < 100; move++) {
     const state = move % 2 ? "draft" : "approved";
-    await broker.update(`DELETE WHERE { <urn:a> ?p ?o } ; INSERT DATA { <urn:a> <urn:state> "${state}" }`);
+    await broker.update(`WITH <urn:g> DELETE { <urn:a> ?p ?o } INSERT { <urn:a> ?p "${state}" }
+      WHERE { <urn:a> ?p ?o }`);
   }
   return [[...new Set(commits)], [...new Set(renderedRows)]];
 }"""
@@ -67,7 +68,7 @@ def test_types_accept_earlier_programs_and_refuse_the_wrong_kind_of_row(project)
 
 
 def test_hook_hydrates_and_commits_each_update_in_one_step_without_rendering_other_rows(project, browser, broker):
-    post_update(broker, "INSERT DATA { <urn:a> <urn:state> 'draft' . <urn:b> <urn:state> 'draft' }")
+    post_update(broker, "INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:state> 'draft' . <urn:b> <urn:state> 'draft' } }")
     html = run(project, "node", "--input-type=module", "-e", SERVER)
     assert html == '<ul class="loading"></ul>' * 2
     (project / "main.mjs").write_text(BROWSER, encoding="utf-8")

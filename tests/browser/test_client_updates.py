@@ -40,7 +40,8 @@ def test_unawaited_updates_are_applied_in_order_and_once_with_their_counts(run):
         () => new Response("<html>"),
         () => Response.json({ message: "log in to the network" }),
       ];
-      const broker = connect(faults.flatMap(fault => [fault, fetch]));
+      const broker = connect([fetch, ...faults.flatMap(fault => [fault, fetch])]);
+      await broker.update(append(""));
       const receipts = await Promise.all([..."check"].map(letter => broker.update(append(letter))));
       assert.equal(await read(), "check");
       for (const { added, removed } of receipts) assert.deepEqual([added, removed], [1, 1]);
@@ -72,6 +73,14 @@ def test_request_without_a_response_times_out(run):
     run("""
       const hang = (_, { signal }) => new Promise((_, reject) => { signal.onabort = () => reject(signal.reason); });
       await assert.rejects(connect([hang], { timeoutMs: 10, retryMs: 0 }).update(append("a")), ConnectionLost);
+    """)
+
+
+def test_first_update_is_not_retried_if_the_broker_turns_out_to_ignore_keys(run):
+    run("""
+      const broker = connect([cut, () => Response.json({ response: {} })]);
+      await assert.rejects(broker.update(append("a")), { mayBeApplied: true });
+      assert.equal(await read(), "");
     """)
 
 

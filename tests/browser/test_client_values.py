@@ -159,6 +159,17 @@ def test_rows_of_terms_go_back_into_an_update_unchanged(run):
     """)
 
 
+def test_each_term_equals_only_its_own_round_trip(run):
+    run("""
+      const kinds = [{ datatype: "xsd:string" }, { datatype: "urn:type" }, { language: "en-GB" }, { language: "en" }];
+      const terms = [new Iri("urn:a"), new Literal("b"), ...kinds.map(kind => new Literal("urn:a", kind))];
+      for (const term of terms) {
+        const [row] = await broker.query(sparql`SELECT (${term} AS ?v) {}`);
+        assert.deepEqual(terms.filter(other => other.equals(termsOf(row).v)), [term]);
+      }
+    """)
+
+
 def test_fragments_nest_and_their_values_stay_values(run):
     run("""
       await broker.update("INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 2 . <urn:c> <urn:p> 3 }");

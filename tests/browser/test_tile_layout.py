@@ -68,8 +68,9 @@ def test_cells_stack_so_that_none_is_covered_and_the_last_row_can_be_reached(pag
     grid.evaluate("node => { node.scrollTop = node.scrollHeight }")
     expect(rows.last.locator("td").nth(3)).to_have_text("99")
     expect(rows.last).to_be_in_viewport(ratio=0.9)
-    click_button(grid, "CO2")
-    expect(grid.get_by_role("columnheader", name="CO2")).to_have_attribute("aria-sort", "descending")
+    for direction in ("ascending", "descending"):
+        click_button(grid, "CO2")
+        expect(grid.get_by_role("columnheader", name="CO2")).to_have_attribute("aria-sort", direction)
 
 
 def test_narrow_table_shows_a_current_age_and_a_wide_one_the_time(page):

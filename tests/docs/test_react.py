@@ -69,6 +69,7 @@ def test_editor_behaves_as_the_page_describes(tutorial):
     ):
         log_in(page, "ann", "wrong")
         expect(page.get_by_role("alert")).to_contain_text("401")
+        expect(page.get_by_label("Name")).to_have_value("ann")
         for window in (page, other):
             log_in(window, "ann", ann_secret)
             expect_labels(window, "Acoustics (en)", "Magnetism (en)", "Optics (en)", "Ottica (it)")
@@ -82,8 +83,9 @@ def test_editor_behaves_as_the_page_describes(tutorial):
         check_conflict(page, other)
 
         tutorial.brokers[8000].stop()
-        expect(page.get_by_role("status")).to_have_text("offline")
+        expect(page.get_by_role("status")).to_contain_text("offline")
         rename(page, "noise", "Sound")
+        expect(page.get_by_role("button", name="Saving")).to_be_disabled()
         tutorial.run(next(block for block in BLOCKS if block.text.startswith("triplewire serve")))
         expect_labels(page, "Luce (it)", "Magnetism (en)", "Optics (en)", "Sound (en)")
         expect(page.get_by_role("status")).to_have_text("live")

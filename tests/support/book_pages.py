@@ -120,7 +120,7 @@ class PageRun:
         elif block.text.startswith("triplewire serve"):
             for command in find_triplewire_commands(block.text):
                 self._serve(command[2:])
-        elif block.text.startswith(("uvicorn", "python3 -m http.server", "npx vite")):
+        elif block.text.startswith(("uvicorn", "python3 -m http.server", "npx vite --host")):
             *command, documented_port = block.text.split()
             port = self.ports[int(documented_port)] = free_port()
             self._start([*command, str(port)])

@@ -1,8 +1,9 @@
-import type { LiveState, Row, Term, TermRow, Triplewire, Value } from "./triplewire.js";
+import type { LiveState, ProtocolParameters, Row, Term, TermRow, Triplewire, Value } from "./triplewire.js";
 
 export interface LiveQueryOptions {
   /** While a changed query is loading, return the rows of the previous one. A change of user still clears them. */
   keepPreviousRows?: boolean;
+  parameters?: ProtocolParameters;
 }
 
 /**

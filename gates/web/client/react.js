@@ -1,20 +1,20 @@
 // The React hook for live queries. react.d.ts documents it.
 
-"use client";
-
 import { useEffect, useMemo, useRef, useSyncExternalStore } from "react";
 
 const LOADING = Object.freeze({ rows: Object.freeze([]), status: "loading", error: undefined });
 const NO_QUERY = { subscribe: () => () => {}, getSnapshot: () => LOADING };
 
-export function useLiveQuery(broker, query, { keepPreviousRows = false } = {}) {
+export function useLiveQuery(broker, query, { keepPreviousRows = false, parameters } = {}) {
   const shown = useRef(null);
-  const text = query && String(query); // a fragment is a new object in each render
+  // A fragment and the parameters are new objects in each render, so their texts are compared.
+  const text = query && String(query);
+  const parametersJson = JSON.stringify(parameters ?? {});
   // Creating a store has no effect, so React may discard a render. A server never subscribes to the store.
-  const live = useMemo(
-    () => (text ? broker.live(text, { previous: keepPreviousRows ? shown.current : null }) : null),
-    [broker, text, keepPreviousRows],
-  );
+  const live = useMemo(() => {
+    const previous = keepPreviousRows ? shown.current : null;
+    return text ? broker.live(text, { previous, parameters: JSON.parse(parametersJson) }) : null;
+  }, [broker, text, parametersJson, keepPreviousRows]);
   useEffect(() => {
     shown.current = live;
   }, [live]);

@@ -198,6 +198,7 @@ export interface PointOptions {
 export class Iri {
   constructor(value: string);
   readonly value: string;
+  equals(other: unknown): boolean;
 }
 
 /** A literal with an exact lexical form. The datatype is an IRI, or a name such as `xsd:decimal`. */
@@ -206,6 +207,8 @@ export class Literal {
   readonly value: string;
   readonly datatype?: string;
   readonly language?: string;
+  /** Return whether `other` is the same RDF term. The case of a language tag does not matter. */
+  equals(other: unknown): boolean;
   /** Return the number, boolean or Date that the literal stands for, or else its text. */
   toValue(): Value;
 }

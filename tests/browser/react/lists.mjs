@@ -12,7 +12,9 @@ const Item = memo(({ row }) => {
 });
 
 function List({ broker, state }) {
-  const { rows, status } = useLiveQuery(broker, `SELECT ?s { ?s <urn:state> "${state}" } ORDER BY ?s`);
+  const { rows, status } = useLiveQuery(broker, `SELECT ?s { ?s <urn:state> "${state}" } ORDER BY ?s`, {
+    parameters: { "default-graph-uri": ["urn:g"] },
+  });
   useLayoutEffect(() => {
     commits.push(document.querySelectorAll("li").length);
   });

@@ -33,6 +33,7 @@ export class Connection {
   #token; // the last one sent on this socket
   #tokenRequest; // an object that identifies the pending request for a token
   #refusedTokens = 0;
+  #outage; // the error that has closed the last socket, until another one opens
   #renewalTimer;
   #socket;
   #steps;
@@ -49,7 +50,10 @@ export class Connection {
   constructor(createSocket, heartbeatMs, login) {
     this.#login = login;
     this.#socket = new Socket(createSocket, heartbeatMs, {
-      onOpen: () => this.#sendRequests(),
+      onOpen: () => {
+        this.#outage = undefined;
+        this.#sendRequests();
+      },
       onMessage: message => this.#handleMessage(message),
       onLost: code => this.#handleLoss(code),
     });
@@ -68,6 +72,10 @@ export class Connection {
     if (!this.#reconnectTimer.isPending) this.#socket.open();
     const subscription = new Subscription(`js${++this.#aliasCount}`, String(query), parameters, observer);
     this.#subscriptionsByAlias.set(subscription.alias, subscription);
+    if (this.#outage) {
+      subscription.interrupt(this.#outage);
+      queueMicrotask(() => subscription.report());
+    }
     this.#sendRequests();
     return subscription;
   }
@@ -272,6 +280,7 @@ export class Connection {
 
   #reconnectLater(error) {
     this.#disconnect(CLOSE_RESUMABLE);
+    this.#outage = error;
     this.#reconnectTimer.schedule();
     changeTogether(this.#running, subscription => subscription.interrupt(error));
   }
@@ -285,6 +294,7 @@ export class Connection {
   #closeIfIdle() {
     for (const { phase } of this.#subscriptionsByAlias.values()) if (phase !== "failed") return;
     this.#disconnect(CLOSE_NORMAL);
+    this.#outage = undefined;
     this.#refusedTokens = 0;
   }
 

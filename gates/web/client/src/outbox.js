@@ -17,6 +17,13 @@ const REFUSAL_CODES = new Set(["overloaded", "not_the_writer", "journal_damaged"
 const isOutcomeUnknown = error =>
   error instanceof ConnectionLost || (error.status >= 500 && !REFUSAL_CODES.has(error.code));
 
+/** Throw the error of an update. If the broker was unavailable, the message says what has become of the update. */
+function explainOutcome(error) {
+  if (error?.mayBeApplied) error.message = `the update may or may not have been applied: ${error.message}`;
+  else if (error instanceof ConnectionLost) error.message = `the update was not applied: ${error.message}`;
+  throw error;
+}
+
 /** Return 128 random bits in hexadecimal. Node 18 has no global `crypto`. */
 function createSenderName() {
   const words = new Uint32Array(4).map(() => Math.random() * 2 ** 32);
@@ -34,7 +41,7 @@ export class Outbox {
   #respondedAt = 0; // when the broker last applied or finally refused an update
   #gaveUpAt = -Infinity;
   #keyLocation; // "header" or "url", once it is known which one reaches the broker
-  #areKeysIgnored = false; // according to the last response
+  #areKeysIgnored; // according to the last response, if there was one
 
   constructor(http, retryMs, timeoutMs) {
     this.#http = http;
@@ -48,7 +55,7 @@ export class Outbox {
     key ??= `${this.#senderName}:${++this.#updateCount}`;
     const update = { text, key, parameters, login, token: login.getToken(), queuedAt: performance.now() };
     update.token.catch(() => {}); // the failure is handled when the update's turn comes
-    const delivery = this.#lastDelivery.then(() => this.#deliver(update));
+    const delivery = this.#lastDelivery.then(() => this.#deliver(update)).catch(explainOutcome);
     this.#lastDelivery = delivery.catch(() => {});
     return delivery;
   }
@@ -57,16 +64,16 @@ export class Outbox {
     // Time in the queue does not count against `retryMs` while the broker responds to the earlier updates.
     const deadline = Math.max(update.queuedAt, this.#respondedAt) + this.#retryMs;
     let mayBeApplied = false;
-    let upstreamError; // from a follower's leader, or from a remote store, which would apply a retry again
+    let doubtfulError; // one after which a retry is safe only if the broker proves to recognize keys
     if (deadline < this.#gaveUpAt) {
-      throw Object.assign(new ConnectionLost("not sent, because the broker is unavailable"), { mayBeApplied });
+      throw Object.assign(new ConnectionLost("the broker is unavailable"), { mayBeApplied });
     }
     for (let failures = 0; ; failures++) {
       let isSent = false;
       try {
         const token = await update.token;
         isSent = true;
-        if (upstreamError && !(await this.#recognizesKeys(token))) break;
+        if (doubtfulError && !(await this.#recognizesKeys(token))) break;
         const response = await this.#post(update, token);
         this.#respondedAt = performance.now();
         return response;
@@ -74,7 +81,9 @@ export class Outbox {
         if (!(error instanceof BrokerError)) throw error; // from the token function
         mayBeApplied ||= isSent && isOutcomeUnknown(error);
         error.mayBeApplied = mayBeApplied;
-        if (error.code === "sparql11_endpoint") upstreamError ??= error;
+        // That code comes from a follower without its leader, but also from a remote store.
+        const mayIgnoreKeys = error.code === "sparql11_endpoint" || this.#areKeysIgnored === undefined;
+        if (mayBeApplied && mayIgnoreKeys) doubtfulError ??= error;
         const now = performance.now();
         const isRetryable = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
         if (!isRetryable) this.#respondedAt = now;
@@ -86,7 +95,7 @@ export class Outbox {
       }
     }
     this.#respondedAt = performance.now();
-    throw upstreamError;
+    throw doubtfulError;
   }
 
   /** Return whether the broker recognizes a retry. It does if it can count the quads of an empty update. */

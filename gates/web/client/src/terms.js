@@ -12,6 +12,10 @@ export class Iri {
     this.value = String(value);
   }
 
+  equals(other) {
+    return other instanceof Iri && other.value === this.value;
+  }
+
   toString() {
     return this.value;
   }
@@ -27,6 +31,12 @@ export class Literal {
     this.value = String(value);
     this.datatype = datatype && new Iri(String(datatype).replace(/^xsd:/, XSD)).value;
     this.language = language;
+  }
+
+  /** Return whether `other` is the same RDF term. The case of a language tag does not matter. */
+  equals(other) {
+    const getKind = ({ language, datatype }) => (language ? `@${language.toLowerCase()}` : datatype || `${XSD}string`);
+    return other instanceof Literal && other.value === this.value && getKind(other) === getKind(this);
   }
 
   /** Return the number, boolean or Date that the literal stands for, or else its text. */
