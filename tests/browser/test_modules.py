@@ -161,6 +161,28 @@ def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_r
     }
 
 
+def test_arranged_rows_equal_any_order_with_duplicates(call):
+    generator = random.Random(1)
+    states = [[generator.randrange(8) for _ in range(generator.randrange(10))] for _ in range(200)]
+    steps = [
+        [list((Counter(new) - Counter(old)).elements()), list((Counter(old) - Counter(new)).elements()), new]
+        for old, new in pairwise([[], *states])
+    ]
+    script = """(steps => {
+        const objects = {};
+        const toRows = numbers => numbers.map(n => (objects[n] ??= { x: { type: "uri", value: String(n) } }));
+        const bag = new it.RowBag();
+        bag.fill(["x"], []);
+        return steps.map(step => step.map(toRows)).map(([added, removed, rows], index) => {
+            bag.applyChange({ added, removed }, index * 900);
+            bag.arrange(rows);
+            bag.expireHighlights(index * 900);
+            return bag.currentRows().map(row => Number(row.x.value));
+        });
+    })(JSON.parse(arguments[0]))"""
+    assert call("results/row_bag", script, json.dumps(steps)) == states
+
+
 def test_csv_export_quotes_special_characters(call):
     row = {"a": {"type": "literal", "value": 'x,"y"\n'}, "b": {"type": "bnode", "value": "n"}}
     assert (

@@ -2,8 +2,10 @@
 //
 // The results are a bag of entries, each with a row and the sort key that the broker has computed for the row. Without
 // sort keys, the entries stay in their order of arrival. Equal rows share one binding, which stays the same object
-// while any of them is in the results. Applying a change takes time in proportion to the change: the list is sorted,
-// and rid of removed entries, only when it is read.
+// while any of them is in the results. A small change of a sorted list is made in place. After any other change, the
+// list is sorted, and rid of removed entries, only when it is read.
+
+const MAX_EDITS_IN_PLACE = 100;
 
 const compareTexts = (a, b) => (a < b ? -1 : Number(a > b));
 
@@ -25,15 +27,16 @@ export class ResultList {
   #copiesById = new Map(); // the entries that have the same sort key and row
   #entries = []; // { id, row, isRemoved }, where the ID consists of the sort key and the row's ID
   #size = 0;
-  #isSorted = true;
+  #bindings = null; // those of the entries, while the entries are in order and none is marked as removed
 
   /** Return the bindings in the query's order. */
   list() {
-    if (this.#entries.length > this.#size) this.#compact();
-    // Most entries are in order already, for which the sort takes linear time.
-    if (this.isOrdered && !this.#isSorted) this.#entries.sort((a, b) => compareTexts(a.id, b.id));
-    this.#isSorted = true;
-    return this.#entries.map(entry => entry.row.binding);
+    if (!this.#bindings) {
+      this.#compact();
+      if (this.isOrdered) this.#entries.sort((a, b) => compareTexts(a.id, b.id));
+      this.#bindings = this.#entries.map(entry => entry.row.binding);
+    }
+    return this.#bindings.slice();
   }
 
   /** Apply notifications. Return the net change as { added, removed }, or null if the list is as it was. */
@@ -47,6 +50,8 @@ export class ResultList {
     const hasSameRows = change.added.length + change.removed.length === 0;
     const previousList = hasSameRows ? this.list() : null;
 
+    const isRestart = notifications.some(({ sequence }) => sequence === 0);
+    if (!this.isOrdered || isRestart || edits.length > MAX_EDITS_IN_PLACE) this.#bindings = null;
     const entryCounts = sumSigns(edits, edit => edit.id);
     for (const { id, row, sign } of edits) {
       if (Math.sign(entryCounts.get(id)) !== sign) continue;
@@ -86,8 +91,9 @@ export class ResultList {
     const entry = { id, row, isRemoved: false };
     if (this.#copiesById.has(id)) this.#copiesById.get(id).push(entry);
     else this.#copiesById.set(id, [entry]);
-    this.#entries.push(entry);
-    this.#isSorted = false;
+    const index = this.#bindings ? this.#findIndex(id) : this.#entries.length;
+    this.#entries.splice(index, 0, entry);
+    this.#bindings?.splice(index, 0, row.binding);
     this.#size++;
     row.count++;
   }
@@ -100,6 +106,21 @@ export class ResultList {
     entry.isRemoved = true;
     this.#size--;
     entry.row.count--;
+    if (!this.#bindings) return;
+    const index = this.#entries.indexOf(entry, this.#findIndex(id));
+    this.#entries.splice(index, 1);
+    this.#bindings.splice(index, 1);
+  }
+
+  /** Return the index of the first sorted entry whose ID is not less than `id`. */
+  #findIndex(id) {
+    let [low, high] = [0, this.#entries.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.#entries[middle].id < id) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   #compact() {

@@ -25,6 +25,7 @@ export class RowBag {
     this.order = []; // the columns by which the user has sorted
     this.orderedRows = null; // for a live query with ORDER BY, the current rows in that order
     this.entriesByRow = new Map();
+    this.unplacedEntries = new Set(); // changed since the last `arrange`
     this.unindexedEntries = [];
     this.highlightedEntries = [];
     this.size = 0;
@@ -53,18 +54,8 @@ export class RowBag {
   /** Put the entries into the order of `rows`, which are the current rows, unless the user has sorted them. */
   arrange(rows) {
     this.orderedRows = rows;
-    if (this.order.length > 0) return;
-    const entriesByRow = this.updateIndex();
-    const usedCounts = new Map(); // of the rows that occur more than once
-    const removedEntries = groupRemovedEntries(this.entries);
-    this.entries = removedEntries.get(null) ?? [];
-    for (const row of rows.toReversed()) {
-      const duplicates = entriesByRow.get(row);
-      const index = usedCounts.get(row) ?? 0;
-      if (duplicates.length > 1) usedCounts.set(row, index + 1);
-      this.entries.push(duplicates[index]);
-      removedEntries.get(duplicates[index])?.forEach(entry => this.entries.push(entry));
-    }
+    if (this.order.length === 0) this.entries = arrangeEntries(this.entries, rows.toReversed(), this.unplacedEntries);
+    this.unplacedEntries.clear();
   }
 
   /** Throw if there are more rows than the page can keep up to date. */
@@ -82,6 +73,7 @@ export class RowBag {
       const entry = this.takeEntry(before);
       if (movesSingly) this.entries.splice(this.findInsertIndex(entry), 1);
       entry.row = after;
+      if (this.orderedRows) this.unplacedEntries.add(entry);
       entry.sortKeys = sortKeys(after, this.order);
       if (movesSingly) this.entries.splice(this.findInsertIndex(entry), 0, entry);
       this.indexEntry(entry);
@@ -192,19 +184,30 @@ export class RowBag {
   }
 }
 
-/** Group the removed entries by the nearest entry below them that has not just moved, or else under null. */
-function groupRemovedEntries(entries) {
-  const groups = new Map();
-  let neighbor = null;
-  for (const entry of entries) {
-    if (entry.state === "removed") {
-      if (!groups.has(neighbor)) groups.set(neighbor, []);
-      groups.get(neighbor).push(entry);
-    } else if (entry.state !== "changed") {
-      neighbor = entry;
+/**
+ * Return entries in the order of their `rows`. Removed entries stay between their neighbors.
+ *
+ * Most entries are in order already, so the two lists are read side by side. Where they differ, either the entry is set
+ * aside or a gap is left for the row, and the gaps are filled at the end. A wrong choice only takes longer.
+ */
+function arrangeEntries(entries, rows, unplacedEntries) {
+  const [arranged, displaced, gaps] = [[], [], []];
+  for (let entryIndex = 0, rowIndex = 0; entryIndex < entries.length || rowIndex < rows.length; ) {
+    const entry = entries[entryIndex];
+    const row = rows[rowIndex];
+    if (entry && (entry.state === "removed" || entry.row === row)) {
+      arranged.push(entries[entryIndex++]);
+      if (entry.state !== "removed") rowIndex++;
+    } else if (entry && (!row || unplacedEntries.has(entry) || entries[entryIndex + 1]?.row === row)) {
+      displaced.push(entries[entryIndex++]);
+    } else {
+      gaps.push([arranged.length, rows[rowIndex++]]);
+      arranged.push(null);
     }
   }
-  return groups;
+  const displacedByRow = Map.groupBy(displaced, entry => entry.row);
+  for (const [index, row] of gaps) arranged[index] = displacedByRow.get(row).pop();
+  return arranged;
 }
 
 /** Return the rows of entries in display order, without the removed ones that are still highlighted. */
