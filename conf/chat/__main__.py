@@ -16,6 +16,7 @@ import click
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError
+from triplewire.clients import GenericClient
 from triplewire.conf.command_line import (
     add_broker_options,
     build_broker_address_overrides,
@@ -55,9 +56,11 @@ def chat(name: str | None, clients: int | None, messages: int | None, patience: 
         broker["jsap"] or BUNDLED_JSAP_PATH,
         overrides=build_broker_address_overrides(broker["url"], broker["ws"]),
     )
+    if name is not None and (clients is not None or messages is not None):
+        raise click.UsageError("--name starts an interactive chat, and cannot be used with --clients or --messages")
+    with GenericClient(profile) as client:
+        client.query("USERS")  # reports a wrong address at once, whereas an update would wait for the broker
     if name is not None:
-        if clients is not None or messages is not None:
-            raise click.UsageError("--name starts an interactive chat, and cannot be used with --clients or --messages")
         return run_until_done_or_signal(run_interactive_chat(profile, name))
     clients = clients or profile.extended.get("clients", 10)
     messages = messages or profile.extended.get("messages", 10)

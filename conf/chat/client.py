@@ -82,8 +82,7 @@ class ChatClient(AsyncClosing):
         """Send a message to a registered user. Nothing is sent to an unregistered user.
 
         Raises:
-            ClientError: The message may or may not have been sent. It is not retried, because that could
-                duplicate it.
+            ClientError: The broker stayed unavailable, or refused. The message may or may not have been sent.
         """
         await self._message_sender.update(sender=self.user_iri, receiver=receiver, text=message_text)
 

@@ -357,15 +357,15 @@ def test_many_messages_are_shown_a_page_at_a_time(browser, tmp_path):
 
 @pytest.mark.timeout(600)
 def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_path):
-    sensors = " ".join(f":t{number} a :Sensor ." for number in range(100_000))
-    # On a busy machine, the update takes so long that the page would otherwise get a 503 from /health.
     with (
         run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}") as broker,
         open_page(browser, broker.http, "update") as page,
     ):
-        httpx.post(
-            f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}, timeout=300
-        ).raise_for_status()
+        for start in range(0, 100_000, 10_000):
+            sensors = " ".join(f":t{number} a :Sensor ." for number in range(start, start + 10_000))
+            httpx.post(
+                f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}, timeout=60
+            ).raise_for_status()
         frames = record_frames(page, "framereceived")
         select_tab(page, "Validation")
         expect(totals(page)).to_have_text(["100,000 violations"])

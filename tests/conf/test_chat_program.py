@@ -129,7 +129,7 @@ def test_chat_benchmark_reports_broker_loss_in_one_line(fresh_broker):
         with SparqlClient(fresh_broker.http) as client:
             wait_until(lambda: client.ask(query))
         fresh_broker.kill()
-        _, errors = process.communicate(timeout=30)
+        _, errors = process.communicate(timeout=110)  # its agents first wait for a restart
     assert process.returncode == 3
     assert "triplewire.conf.chat: " in errors.splitlines()[-1]
     assert "Traceback" not in errors
