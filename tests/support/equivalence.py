@@ -35,7 +35,9 @@ from triplewire.broker.model import (
     UnsubscribeRequest,
     Update,
 )
+from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.tree import FunctionCall
+from triplewire.broker.wire.sort_keys import encode_key_part
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.numbers import parse_number
 from triplewire.spu.units.naive import NaiveSpu
@@ -195,7 +197,8 @@ class CheckedCore:
         if (
             _ORDERED.search(query.sparql)
             and not may_be_reordered
-            and list(received.added) != list(dict.fromkeys(fresh.rows))
+            and _list_sort_keys(received.added, fresh.vars, select)
+            != _list_sort_keys(dict.fromkeys(fresh.rows), fresh.vars, select)
         ):
             raise NotificationMismatch(f"the order of {query}\nreceived {received}\nmust be {fresh}")
 
@@ -384,3 +387,11 @@ def _format_dataset_clause(query: Query) -> str:
     if not query.default_graphs and not query.named_graphs:
         return ""
     return f"(default {query.default_graphs}, named {query.named_graphs})"
+
+
+def _list_sort_keys(rows, variables, select):
+    """Return what must agree between two orders of rows. Rows that tie in sorted columns, like 2 and 2.0, may swap."""
+    keys = [key.expression for key in select.order_by] if select else []
+    if not keys or not all(isinstance(key, tree.Variable) and key.name in variables for key in keys):
+        return list(rows)
+    return [[encode_key_part(row[variables.index(key.name)], False) for key in keys] for row in rows]
