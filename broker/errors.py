@@ -26,6 +26,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         UnsupportedMediaType          415
         IdempotencyKeyReused          422  the idempotency key belongs to a different request
         ValidationFailed              422  the update would add violations of the shapes; nothing has changed
+        SubscribeCancelled            499  the client has cancelled its subscribe request
         UnknownSubscription           500  the status that SEPA uses
       Overloaded                           the client should retry after Retry-After
         TooManyRequests               429

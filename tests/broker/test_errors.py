@@ -73,6 +73,7 @@ CODES = {
     "PreconditionFailed": ("precondition_failed", 412),
     "RequestTooLarge": ("too_large", 413),
     "UnsupportedMediaType": ("unsupported_media_type", 415),
+    "SubscribeCancelled": ("cancelled", 499),
     "UnknownSubscription": ("sid_not_found", 500),
     "Overloaded": ("overloaded", 503),
     "TooManyRequests": ("too_many_requests", 429),

@@ -22,7 +22,7 @@ PYTEST_OPTIONS = ("--quiet", "--tb=short", "--timeout=600", "--override-ini=filt
 MAIN_JOB_TESTS = ("tests/project/test_readme.py", "tests/broker/test_asgi.py")
 TESTS_BY_EXTRA = {
     "agents": "tests/clients/mcp/test_server.py",
-    "kafka": "tests/broker/runtime/test_kafka.py",
+    "kafka": "tests/broker/outbound/test_kafka.py",
     "mqtt": "tests/clients/mqtt/test_link.py",
     "notebook": "tests/clients/notebook/test_plotting.py",
     "parquet": "tests/clients/historic/plain/test_parquet_rows.py",
