@@ -98,7 +98,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """What a part contributes to `/health`, and through it to `/metrics`.
+    """A part's contribution to `/health`, and through it to `/metrics`.
 
     Attributes:
         report: The counters and gauges, by their key in `/health`, such as `triggers`.

@@ -1,4 +1,4 @@
-"""What a history's file lacks under a new definition, and the order in which the file gets it."""
+"""The changes that a history's file lacks under a new definition, and the order of writing them."""
 
 from __future__ import annotations
 

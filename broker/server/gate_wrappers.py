@@ -1,4 +1,4 @@
-"""What every gate that accepts writes needs besides its own work."""
+"""The wrappers around every gate that accepts writes."""
 
 from __future__ import annotations
 

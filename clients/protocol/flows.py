@@ -53,7 +53,7 @@ class Method(Enum):
 
 
 class UpdateReceipt(NamedTuple):
-    """What a broker says about an applied update: its counts, and the position for a sync request. None is unknown."""
+    """The receipt for an applied update: its counts, and the position for a sync request. None is unknown."""
 
     counts: QuadCounts | None = None
     position: str | None = None

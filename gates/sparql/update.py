@@ -43,7 +43,7 @@ class WriteExecutor(Protocol):
 
 
 class _ResponseOptions(NamedTuple):
-    """What a client wants in the response: the changed quads, and a receipt with this position. None omits either."""
+    """The optional parts of a response: the changed quads, and a receipt with this position. None omits either."""
 
     encode_quads: Callable[[QuadDelta], str] | None
     receipt_position: str | None

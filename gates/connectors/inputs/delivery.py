@@ -14,7 +14,7 @@ from .settings import InputSettings
 
 
 class DeliveryState(enum.Enum):
-    """What has become of a message. Any but a pending one can be acknowledged."""
+    """The state of a message. A message that is no longer pending can be acknowledged."""
 
     PENDING = enum.auto()
     APPLIED = enum.auto()  # also if the message had nothing to apply
