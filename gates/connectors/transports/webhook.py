@@ -50,6 +50,9 @@ _URL_REJECTED_HTTP_STATUSES = {404, 410, 414}
 _TEAMS_FAILURE_PATTERN = re.compile(
     r"(?:Webhook message delivery failed with error: )?Microsoft Teams endpoint returned HTTP error ([45][0-9]{2})"
 )
+# The Web API of Slack responds with 200 too, also if the token has expired or the channel does not exist.
+_SLACK_FAILURE_PATTERN = re.compile(r'\{\s*"ok"\s*:\s*false\s*,\s*"error"\s*:\s*"([a-z_]+)"')
+_SLACK_ERRORS_OF_ONE_MESSAGE = {"no_text", "msg_too_long", "msg_blocks_too_long", "invalid_blocks"}
 _SIGNING_KEY_PREFIX = "whsec_"
 _MIN_SIGNING_KEY_BYTES = 24  # required by Standard Webhooks
 _MAX_RESPONSE_EXCERPT_CHARACTERS = 200  # of a response body that is quoted in an error message
@@ -154,9 +157,7 @@ class WebhookSink:
             raise EventDeliveryError(
                 reason, first_unconfirmed_event=event, event_may_be_too_large=was_cut_off
             ) from error
-        status = response.status_code
-        if response.is_success and (failure := _TEAMS_FAILURE_PATTERN.match(text)):
-            status = int(failure[1])
+        status = _determine_status(response, text)
         if status != HTTPStatus.NOT_FOUND:
             self._first_not_found_at = None
         if not httpx.codes.is_success(status):
@@ -211,6 +212,16 @@ def build_signature_headers(key: bytes, event: OutputEvent, now: int) -> dict[st
         signature = hmac.digest(key, f"{event.id}.{now}.".encode() + event.body, "sha256")
         headers["webhook-signature"] = f"v1,{base64.b64encode(signature).decode()}"
     return headers
+
+
+def _determine_status(response: httpx.Response, text: str) -> int:
+    """Return the status of a response, or the status that fits a failure which a chat service reports in `text`."""
+    if response.is_success:
+        if failure := _TEAMS_FAILURE_PATTERN.match(text):
+            return int(failure[1])
+        if response.url.path.startswith("/api/chat.") and (failure := _SLACK_FAILURE_PATTERN.match(text)):
+            return HTTPStatus.BAD_REQUEST if failure[1] in _SLACK_ERRORS_OF_ONE_MESSAGE else HTTPStatus.FORBIDDEN
+    return response.status_code
 
 
 async def _read_response_text(response: httpx.Response) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from contextlib import asynccontextmanager
+from urllib.parse import urljoin
 
 import aiomqtt
 import pytest
@@ -151,6 +152,15 @@ async def test_throttling_that_teams_reports_with_200_is_retried(connector, rece
         await until(lambda: health()["sent"] == 1)
     first, second = receiver.attempts
     assert first.id == second.id
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(b"not_in_channel", "sent"), (b"no_text", "set_aside")])
+async def test_failure_that_slack_reports_with_200_is_no_delivery(connector, receiver, error, outcome):
+    receiver.answer = lambda number: (200, {}, b'{"ok":true}' if number else b'{"ok":false,"error":"%b"}' % error)
+    url = urljoin(receiver.url, "/api/chat.postMessage")
+    async with connector("outputs", url=url, query=QUERY, rejections=1) as health:
+        await until(lambda: health()[outcome] == 1)
+        assert len(receiver.attempts) == 1 + health()["sent"]
 
 
 async def test_tokens_that_an_error_page_repeats_are_not_reported(connector, receiver, tmp_path, caplog):
