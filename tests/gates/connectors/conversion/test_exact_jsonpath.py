@@ -77,3 +77,24 @@ def test_filters_of_the_rfc(path, expected):
     body = """{"a": [3, 5, 1, 2, 4, 6, {"b": "j"}, {"b": "k"}, {"b": {}}, {"b": "kilo"}],
                "o": {"p": 1, "q": 2, "r": 3, "s": 5, "t": {"u": 6}}, "e": "f"}"""
     assert select(path, body) == expected
+
+
+@pytest.mark.parametrize(
+    ("call", "expected"),
+    [
+        ("match(@, 'a|ab')", ["ab"]),
+        ("search(@, 'b')", ["ab", "ab\n", "Äb"]),
+        (r"match(@, '\\p{Lu}.')", ["Äb"]),
+        ("match(@, '(?i)AB')", ["ab"]),
+        ("match(@, '([a-z]+ ?)+')", ["ab"]),  # backtracking would never finish with the long text
+        ("match('ab', @)", ["ab"]),
+    ],
+)
+def test_patterns(call, expected):
+    assert select(f"$[?{call}]", json.dumps(["ab", "ab\n", "Äb", "a" * 200 + "!", "(", 1, None])) == expected
+
+
+@pytest.mark.parametrize("pattern", ["(", "a(?!b)"])
+def test_unusable_pattern_is_refused(pattern):
+    with pytest.raises(ValueError, match="pattern"):
+        compile_json_elements_path(f"$[?match(@, '{pattern}')]")
