@@ -26,6 +26,13 @@ _NUMBER_PATTERN = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
 _XSD_DATETIME_WITH_ZONE_PATTERN = re.compile(r"[0-9]{4}-..-..T..:..:[0-9.]+(Z|[+-]..:..)")
 
 
+class RepeatedLocalTime(str):
+    """The likelier of the two `meanings` that a local time has when daylight saving time ends, as an xsd:dateTime."""
+
+    __slots__ = ("meanings",)
+    meanings: tuple[str, ...]
+
+
 class MessageTimestampParser:
     """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values."""
 
@@ -97,11 +104,19 @@ class MessageTimestampParser:
         return ", or ".join(formats) or "an xsd:dateTime"
 
     def _format_in_zone(self, parsed: ParsedTime, received_at: datetime | None) -> str:
-        if parsed.moment.tzinfo is None:
-            parsed = parsed._replace(moment=self._apply_configured_time_zone(parsed.moment, received_at))
-        return parsed.format_as_xsd_datetime()
+        if parsed.moment.tzinfo is not None:
+            return parsed.format_as_xsd_datetime()
+        first, second = self._apply_configured_time_zone(parsed.moment)
+        if first == second:
+            return parsed._replace(moment=first).format_as_xsd_datetime()
+        meanings = tuple(parsed._replace(moment=moment).format_as_xsd_datetime() for moment in (first, second))
+        is_second_closer = received_at is not None and abs(second - received_at) < abs(first - received_at)
+        time = RepeatedLocalTime(meanings[is_second_closer])
+        time.meanings = meanings
+        return time
 
-    def _apply_configured_time_zone(self, local: datetime, received_at: datetime | None) -> datetime:
+    def _apply_configured_time_zone(self, local: datetime) -> tuple[datetime, datetime]:
+        """Return the earliest and the latest moment that a local time can mean."""
         zone = self._default_time_zone
         if zone is None:
             if not self._has_warned_of_missing_zone:
@@ -110,17 +125,14 @@ class MessageTimestampParser:
                     "times without a zone cannot be compared reliably with NOW(): set %s.zone",
                     self._config_section_name,
                 )
-            return local
+            return local, local
         try:
             first, second = (local.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1))
         except OverflowError as error:
             raise ValueError(f"{local.isoformat()} is out of range") from error
         if first > second:
             raise ValueError(f"{local.isoformat()} does not exist in {zone.key}")
-        # When summer time ends, one hour occurs twice.
-        if received_at is not None and abs(second - received_at) < abs(first - received_at):
-            return second
-        return first
+        return first, second
 
 
 def format_unix_time_as_xsd_datetime(seconds: Decimal) -> str:

@@ -1,0 +1,56 @@
+"""Tells apart the two equal hours at the end of daylight saving time, by the order of a message's elements.
+
+The settings do not say which variables identify a sensor, and two sensors that both report 02:00 mean the same moment.
+So the order decides only among elements that are clearly one *series*: they have a repeated time twice, they reach
+beyond the repeated hour, and their times can be read as strictly rising or falling. A series is the whole message, or
+else the elements that agree in their texts, or else those that also agree in their integers.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+from .times import RepeatedLocalTime
+
+_IDENTIFYING_TYPES: tuple[tuple[type, ...], ...] = ((), (str,), (str, int))
+
+
+def resolve_repeated_hour(rows: Sequence[dict[str, object]]) -> None:
+    """Correct, in place, each `RepeatedLocalTime` in the values of a message's elements whose order decides it."""
+    time_names = {name for row in rows for name, value in row.items() if isinstance(value, RepeatedLocalTime)}
+    for time_name in time_names:
+        for types in _IDENTIFYING_TYPES:
+            rows_by_series = defaultdict(list)
+            for row in rows:
+                if row[time_name] is not None:
+                    key = tuple(value for name, value in row.items() if name not in time_names and type(value) in types)
+                    rows_by_series[key].append(row)
+            for series in rows_by_series.values():
+                _resolve_series(series, time_name)
+
+
+def _resolve_series(series: list[dict[str, object]], time_name: str) -> None:
+    repeated_times = [time for row in series if isinstance(time := row[time_name], RepeatedLocalTime)]
+    if not len(set(repeated_times)) < len(repeated_times) < len(series):
+        return
+    for rows in series, series[::-1]:
+        if times := _choose_rising_times([row[time_name] for row in rows]):
+            for row, time in zip(rows, times, strict=True):
+                row[time_name] = time
+            return
+
+
+def _choose_rising_times(times: Sequence[object]) -> list[str] | None:
+    """Return the earliest meaning of each time that is later than its predecessor, or None if a time has none."""
+    rising_times = []
+    previous = datetime.min.replace(tzinfo=UTC)
+    for time in times:
+        meanings = time.meanings if isinstance(time, RepeatedLocalTime) else (str(time),)
+        try:
+            rising_times.append(next(text for text in meanings if datetime.fromisoformat(text) > previous))
+        except (StopIteration, ValueError, TypeError):  # the last two if the value is no time with a zone
+            return None
+        previous = datetime.fromisoformat(rising_times[-1])
+    return rising_times
