@@ -33,7 +33,7 @@ _HTTP_HEADER_VALUE_PATTERN = re.compile(r"[!-~]([ -~]*[!-~])?")
 _RESERVED_HTTP_HEADER_PATTERN = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
 _RESERVED_FEED_HEADER_PATTERN = re.compile(r"(?i)content-length|(accept|transfer)-encoding|if-.*|range")
 _TLS_SETTINGS = ("ca", "certificate", "certificate_key")
-_FEED_SETTINGS = ("every_s", "headers", "secret_header", "document_bytes")
+_FEED_SETTINGS = ("every_s", "headers", "secret_header", "follow_pages", "before")
 _TOPIC_SETTINGS = (
     *("retained", "batch", "in_flight", "client_id", "mqtt_version"),
     *("sasl", "token_url", "token_scope", "sasl_extensions"),

@@ -112,6 +112,13 @@ class InputConfig(ConnectorConfig):
     headers: dict[str, str] = field(default_factory=dict)
     secret_header: str = ""
     document_bytes: int = 16 * 1024 * 1024
+    follow_pages: bool = True
+    before: str = ""
+
+    @property
+    def has_elements(self) -> bool:
+        """Whether the update runs for each element of a message."""
+        return bool(self.each) or self.format == "senml"
 
     @property
     def kind(self) -> ConnectorKind | None:

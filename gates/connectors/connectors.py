@@ -26,6 +26,7 @@ from triplewire.broker.errors import (
     NotFound,
     NotTheJournalWriter,
     Overloaded,
+    RequestError,
 )
 from triplewire.broker.lifecycle import Change, Status
 from triplewire.broker.runtime.supervisor import Supervisor
@@ -178,6 +179,11 @@ class Connectors:
         is_between_terms = bool(self._config.journal.kafka) and not self._is_running
         error_class = NotTheJournalWriter if is_between_terms and self._config.connectors.enabled else Overloaded
         raise error_class(f"the input {post.input_name} does not run at the moment; /health has the reason")
+
+    def count_unread_post(self, input_name: str, error: RequestError) -> None:
+        """Count a post that was refused before its body was read, if its input runs on this broker."""
+        with contextlib.suppress(InputClosed, NotFound):
+            self._get_post_intake(input_name).count_unread(input_name, error)
 
     def _get_post_intake(self, input_name: str) -> PostIntake:
         from triplewire.gates.connectors.inputs.post_intake import PostIntake

@@ -7,7 +7,7 @@ import json
 from collections.abc import Awaitable, Callable
 
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
-from triplewire.broker.errors import MethodNotAllowed, Unauthorized
+from triplewire.broker.errors import MethodNotAllowed, RequestTooLarge, Unauthorized
 from triplewire.broker.rights import Access, Scope, hash_token
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JSON_CONTENT_TYPE, HttpResponse
@@ -49,12 +49,17 @@ class PostGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond after the message's update has been applied. Raise `BrokerError` if it has not."""
         name = _read_input_name(request)
-        self._connectors.get_post_settings(name)  # fail before reading the body
+        config = self._connectors.get_post_settings(name)  # fail before reading the body
         if request.method != "POST":
             raise MethodNotAllowed(f"{request.method} is not allowed for an input; use POST", allowed_methods=METHODS)
         key = read_idempotency_key(request)
         access = request.client_access
-        post = Post(name, await request.read_body(), access.rights, access.client_id, "" if key is None else key.text)
+        try:
+            body = await request.read_body((config.document_bytes, f"inputs.{name}.document_bytes"))
+        except RequestTooLarge as error:
+            self._connectors.count_unread_post(name, error)
+            raise
+        post = Post(name, body, access.rights, access.client_id, "" if key is None else key.text)
         await send_outcome(response, await self._deliver(post))
 
 

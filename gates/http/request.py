@@ -265,11 +265,13 @@ class HttpRequest:
         """
         return self.parsed_head.url_parameters
 
-    async def read_body(self) -> bytes:
+    async def read_body(self, limit: tuple[int, str] | None = None) -> bytes:
         """Read the complete body, and decompress it if it has a content coding.
 
+        `limit` is a further maximum size in bytes, with the name of its setting.
+
         Raises:
-            RequestTooLarge: The body exceeds `max_body_bytes`, as sent or decompressed.
+            RequestTooLarge: The body exceeds `max_body_bytes` or `limit`, as sent or decompressed.
             DeadlineExceeded: The body did not arrive within http.body_timeout_s.
             TooManyRequests: The bodies of all requests together exceed limits.bodies_bytes.
             UnsupportedMediaType: The content coding is not supported.
@@ -281,6 +283,8 @@ class HttpRequest:
         decompressor = None if is_uncompressed else BodyDecompressor(coding or "")
         max_bytes = self.max_body_bytes
         setting = "limits.body_bytes" if max_bytes == self.limits.body_bytes else "limits.query_chars"
+        if limit is not None and limit[0] < max_bytes:
+            max_bytes, setting = limit
         reader = self._body_reader = BodyReader(self.scope, self.receive, max_bytes, setting, decompressor)
         length = self.header("content-length")
         if length is not None and length.isdigit():

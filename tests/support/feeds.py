@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from .numbered_readings import build_input_settings
 from .quiet_server import QuietServer
+from .waiting import until
 
 
 def encode_readings(*numbers, **more):
@@ -27,6 +28,16 @@ def build_post_settings(**more):
     settings = build_input_settings("", "n", **{"each": "readings", "receive": True, **more})
     del settings["url"]
     return settings
+
+
+async def serve(feed, document):
+    """Change the feed's document, and wait until the input has processed it."""
+    feed.document = document
+    await until(feed.has_more_requests())
+
+
+def read_health(connectors):
+    return connectors.status().report["inputs"]["of"]["a"]
 
 
 class FeedRequest(NamedTuple):

@@ -19,12 +19,12 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
     """
     entry = profile.updates[update_id]
     variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
-    text = f"{entry.sparql} {variables}"
+    text = f"{entry.sparql} {variables} {config.before}"
     prefixes = {
         name: iri
         for name, iri in {**sparql.prefixes, **profile.namespaces}.items()
         if re.search(rf"(?<![A-Za-z]){re.escape(name)}:", text)
     }
     update = [entry.sparql.split(), variables, entry.graphs.update_dataset(profile.graphs), prefixes, sparql.base_iri]
-    paths = [config.bindings, config.format, config.each, config.times, config.zone]
+    paths = [config.bindings, config.format, config.each, config.times, config.zone, *config.before.split()]
     return hashlib.blake2b(json.dumps([update, paths], sort_keys=True).encode(), digest_size=16).hexdigest()

@@ -6,11 +6,12 @@ A path is compiled once, at startup, into a function that returns the value, or 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import islice, takewhile
 from typing import Any
 
-from jsonpath import JSONPathError
+from jsonpath import JSONPath, JSONPathError
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.config.topic_address import TopicAddress
@@ -89,26 +90,37 @@ def compile_variable_value_path(path: str, config: InputConfig, *, has_elements:
     return MessageValuePath(lambda context: find_in_element(context.current_json_element), needs_parsed_json_body=True)
 
 
-def compile_json_elements_path(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
+def compile_json_elements_path(
+    path: str, *, needs_container: bool = False
+) -> Callable[[Any], Iterable[tuple[str | int, Any]]]:
     """Compile the path in the setting `each` into a function that lists the JSON elements found at that path.
 
     Each element is returned with its member name or array index.
 
-    The function raises ValueError if the path leads to neither an array nor an object.
+    The function raises ValueError if the path leads to neither an array nor an object. A JSONPath with a wildcard or a
+    filter just has no matches then, unless `needs_container` requires the part before these to lead to one.
 
     Raises:
         ValueError: If the path is malformed.
     """
     if _is_jsonpath(path) and not (query := _parse_jsonpath(path)).singular_query():
-        return lambda document: [(match.parts[-1], match.obj) for match in _find_jsonpath_matches(query, document)]
+        start = takewhile(lambda segment: JSONPath(env=query.env, segments=[segment]).singular_query(), query.segments)
+        check_container = compile_json_elements_path("$" + "".join(map(str, start))) if needs_container else None
+
+        def matches(document: Any) -> Iterable[tuple[str | int, Any]]:
+            if check_container is not None:
+                check_container(document)
+            return ((match.parts[-1], match.obj) for match in _find_jsonpath_matches(query, document))
+
+        return matches
     find = _compile_json_value_getter("$" if path == "$body" else path)
 
-    def elements(document: Any) -> list[tuple[str | int, Any]]:
+    def elements(document: Any) -> Iterable[tuple[str | int, Any]]:
         container = find(document)
         if isinstance(container, dict):
-            return list(container.items())
+            return container.items()
         if isinstance(container, list):
-            return list(enumerate(container))
+            return enumerate(container)
         raise ValueError(f"the message has no array or object at {path}")
 
     return elements
@@ -202,13 +214,13 @@ def _parse_jsonpath(path: str) -> Any:
         raise ValueError(f"invalid JSONPath: {str(error).splitlines()[0]}") from error
 
 
-def _find_jsonpath_matches(query: Any, value: Any) -> list[Any]:
+def _find_jsonpath_matches(query: Any, value: Any) -> Iterable[Any]:
     # The library would parse a string as JSON.
-    return list(query.finditer(value)) if isinstance(value, dict | list) else []
+    return query.finditer(value) if isinstance(value, dict | list) else []
 
 
 def _find_single_jsonpath_match(query: Any, value: Any, path: str) -> Any:
-    matches = _find_jsonpath_matches(query, value)
+    matches = list(islice(_find_jsonpath_matches(query, value), 2))
     if len(matches) > 1:
-        raise ValueError(f"{path} matches {len(matches)} values; use the setting `each` to process several")
+        raise ValueError(f"{path} matches several values; use the setting `each` to process them")
     return matches[0].obj if matches else None

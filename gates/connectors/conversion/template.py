@@ -2,45 +2,39 @@
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from decimal import Decimal
+from itertools import islice
 from typing import Any, NamedTuple
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
-from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError
+from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError, RequestTooLarge
 from triplewire.broker.model import Update
-from triplewire.broker.namespaces import XSD
 from triplewire.gates.connectors.message import InputMessage
-from triplewire.jsap.terms import expand_iri
 
 from . import senml
 from .batch_warning import warn_if_batches_lose_points
 from .configured_update import load_configured_update
 from .conversion_digest import digest_conversion
-from .paths import (
-    MessagePathContext,
-    MessageValuePath,
-    compile_json_elements_path,
-    compile_variable_value_path,
-)
+from .documents import check_size, parse_pages
+from .paths import MessagePathContext, compile_json_elements_path
 from .prepared_template import PreparedTemplate
-from .times import MessageTimestampParser
-
-_DATETIME_XSD_DATATYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
-_NUMBER_PATTERN = re.compile(r"\s*[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?\s*", re.ASCII)
-_MAX_DECIMAL_EXPONENT = 400  # beyond any double; writing out 1e999999999 would take a gigabyte
+from .repeated_hour import resolve_repeated_hour
+from .snapshot import load_before_update
+from .values import ValueReader
 
 
 class MessageConversionResult(NamedTuple):
-    """The SPARQL updates built from one message, and the number of its JSON elements that were skipped."""
+    """The SPARQL updates built from one message, and the number of its JSON elements that were skipped.
+
+    `before` must run first, in the same transaction, and only if none of the elements is left out.
+    """
 
     updates: Sequence[Update]
     skipped_element_count: int = 0
+    before: Update | None = None
 
 
 class MessageToUpdateConverter:
@@ -67,28 +61,19 @@ class MessageToUpdateConverter:
         self._prepared_template: PreparedTemplate | None = None
         with suppress(ValueError):
             self._prepared_template = PreparedTemplate(self._profile, self._update_id)
-        self._datatypes_by_variable = {
-            name: expand_iri(variable.datatype, self._profile.namespaces)
-            for name, variable in self._update_variables.items()
-            if variable.datatype
-        }
+        self._before = None
+        if config.before:
+            namespaces = self._profile.namespaces
+            self._before = load_before_update(f"{path}.before", config.before, namespaces, broker_config or Config())
         each = config.each or ("$body" if config.format == "senml" else "")
         try:
-            self._find_json_elements = compile_json_elements_path(each) if each else None
+            self._find_json_elements = (
+                compile_json_elements_path(each, needs_container=bool(config.before)) if each else None
+            )
         except ValueError as error:
             raise ConfigError(f"{path}.each = {each!r}: {error}") from error
-        self._value_paths_by_variable = {
-            name: self._compile_variable_value_path(path, name) for name in self._update_variables
-        }
-        self._needs_parsed_json_body = bool(each) or any(
-            compiled.needs_parsed_json_body for compiled in self._value_paths_by_variable.values()
-        )
-        self._timestamp_parser = MessageTimestampParser(path, config)
-        if (config.times or config.zone) and _DATETIME_XSD_DATATYPES.isdisjoint(self._datatypes_by_variable.values()):
-            raise ConfigError(
-                f"{path}: times and zone apply to variables of the datatype xsd:dateTime, "
-                f"and {config.id or f'{path}.types'} has none"
-            )
+        self._value_reader = ValueReader(path, config, self._update_variables, self._profile.namespaces)
+        self._needs_parsed_json_body = bool(each) or self._value_reader.needs_parsed_json_body
         if broker_config is not None:
             sparql = self._profile.updates[self._update_id].sparql
             warn_if_batches_lose_points(path, sparql, config.batch, broker_config)
@@ -98,15 +83,17 @@ class MessageToUpdateConverter:
 
         Raises:
             MalformedRequest: If a value is missing or invalid.
+            RequestTooLarge: If the message exceeds `document_bytes` or `elements`.
         """
         if message.is_mqtt_retained and not self._config.retained:
             return MessageConversionResult([], skipped_element_count=1)
-        document, json_error = _parse_json(message.body) if self._needs_parsed_json_body else (None, "")
+        check_size(message.body, self._config)
+        pages, json_error = parse_pages(message.body, self._config) if self._needs_parsed_json_body else ([None], "")
         try:
             if self._find_json_elements is not None:
-                return self._convert_each_json_element(message, document, self._find_json_elements(document))
-            values = self._extract_variable_values(MessagePathContext(message, document, document))
-            return MessageConversionResult([self._fill_update(values)])
+                return self._convert_elements(self._list_elements(message, pages))
+            values = self._value_reader.read(MessagePathContext(message, pages[0], pages[0]))
+            return MessageConversionResult([self._fill_update(values)], before=self._before)
         except ValueError as error:
             raise MalformedRequest(f"{error}{json_error}") from error
 
@@ -122,78 +109,37 @@ class MessageToUpdateConverter:
             raise ValueError(prefix + error.description) from error
         return replace(update, must_change=True) if self._config.must_change else update
 
-    def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
-        source = self._config.bindings.get(name, name)
-        try:
-            return compile_variable_value_path(source, self._config, has_elements=self._find_json_elements is not None)
-        except ValueError as error:
-            raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error
+    def _list_elements(self, message: InputMessage, pages: Sequence[Any]) -> list[MessagePathContext]:
+        assert self._find_json_elements is not None
+        limit = self._config.elements
+        contexts: list[MessagePathContext] = []
+        for page in pages:
+            elements = list(islice(self._find_json_elements(page), limit + 1))
+            if len(contexts) + len(elements) > limit:
+                raise RequestTooLarge(f"the message has more elements than the {limit} that `elements` allows")
+            if self._config.format == "senml":
+                elements = senml.resolve_senml_records((record for _, record in elements), message.timestamp)
+            contexts += [MessagePathContext(message, page, element, name) for name, element in elements]
+        return contexts
 
-    def _convert_each_json_element(
-        self, message: InputMessage, document: Any, elements: Sequence[tuple[str | int, Any]]
-    ) -> MessageConversionResult:
-        if len(elements) > self._config.elements:
-            raise ValueError(
-                f"the message has {len(elements)} elements, but the setting `elements` allows {self._config.elements}"
-            )
-        if self._config.format == "senml":
-            elements = senml.resolve_senml_records((record for _, record in elements), message.timestamp)
+    def _convert_elements(self, contexts: Sequence[MessagePathContext]) -> MessageConversionResult:
         required = [name for name, variable in self._update_variables.items() if variable.is_required]
+        rows = []
         updates = []
         missing = None
-        for name, element in elements:
-            try:
-                values = self._extract_variable_values(MessagePathContext(message, document, element, name))
-                if absent := [variable for variable in required if values[variable] is None]:
+        try:
+            for context in contexts:
+                rows.append(self._value_reader.read(context))  # noqa: PERF401 - an error names the element
+            if self._config.zone:
+                resolve_repeated_hour(rows)
+            for context, values in zip(contexts, rows, strict=True):  # noqa: B007 - as above
+                absent = [variable for variable in required if values[variable] is None]
+                if absent and self._before is None:  # a snapshot would delete the thing whose element it skips
                     missing = absent[0]
                 else:
                     updates.append(self._fill_update(values))
-            except ValueError as error:
-                raise ValueError(f"element {name!r:.50}: {error}") from error
+        except ValueError as error:
+            raise ValueError(f"element {context.element_key_or_index!r:.50}: {error}") from error
         if not updates and missing is not None:
             raise ValueError(f"no element has all required values; ?{missing} needs a value")
-        return MessageConversionResult(updates, len(elements) - len(updates))
-
-    def _extract_variable_values(self, context: MessagePathContext) -> dict[str, object]:
-        """Extract the value of each variable of the SPARQL update from a message.
-
-        A variable that has no value in the message maps to None, which makes the update use its default.
-        """
-        values = {}
-        for name, path in self._value_paths_by_variable.items():
-            try:
-                values[name] = self._coerce_to_datatype(
-                    path.extract_value(context), self._datatypes_by_variable.get(name), context.message
-                )
-            except ValueError as error:
-                raise ValueError(f"?{name}: {error}") from error
-        return values
-
-    def _coerce_to_datatype(self, value: object, datatype: str | None, message: InputMessage) -> object:
-        if datatype in _DATETIME_XSD_DATATYPES:
-            return self._timestamp_parser.convert_timestamp(value, message.timestamp)
-        if datatype == XSD + "decimal" and isinstance(value, str) and _NUMBER_PATTERN.fullmatch(value):
-            return Decimal(value)  # like a JSON number, it may have an exponent or too many digits
-        return value
-
-
-def _parse_json(body: bytes) -> tuple[Any, str]:
-    """Parse a message body as JSON. Return the document, or None if it is invalid, and a hint for error messages.
-
-    The hint is appended to the error if a value turns out to be missing.
-    """
-    try:
-        document = json.loads(body, parse_float=_parse_decimal)
-    except (ValueError, RecursionError) as error:
-        return None, f" (the message is not JSON: {error})"
-    return document, "" if isinstance(document, dict | list) else " (the message is JSON, but not an object)"
-
-
-def _parse_decimal(text: str) -> Decimal:
-    try:
-        number = Decimal(text)
-    except ArithmeticError:
-        number = None
-    if number is None or abs(number.adjusted()) > _MAX_DECIMAL_EXPONENT:
-        raise ValueError(f"the number {text:.50} is out of range")
-    return number
+        return MessageConversionResult(updates, len(contexts) - len(updates), self._before)

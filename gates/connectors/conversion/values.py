@@ -93,6 +93,6 @@ def _is_json_term(value: object) -> bool:
 def _compile_path(path: str, config: InputConfig, name: str) -> MessageValuePath:
     source = config.bindings.get(name, name)
     try:
-        return compile_variable_value_path(source, config, has_elements=bool(config.each) or config.format == "senml")
+        return compile_variable_value_path(source, config, has_elements=config.has_elements)
     except ValueError as error:
         raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error

@@ -11,6 +11,7 @@ from triplewire.broker.config.connectors import InputConfig
 # The settings that an input can change while it stays connected.
 _PROCESSING_SETTINGS = (
     "update",
+    "before",
     "jsap",
     "id",
     "bindings",

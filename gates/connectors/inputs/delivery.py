@@ -38,6 +38,7 @@ class Delivery:
     converted_with: InputSettings | None = None
     updates: Sequence[Update] = ()
     skipped_element_count: int = 0
+    before: Update | None = None
 
 
 class DeliveryApplier(Protocol):

@@ -18,12 +18,11 @@ from functools import partial
 
 from triplewire.broker.errors import UpdateTimedOut
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
-from triplewire.gates.connectors.state.set_aside import Refusal
 
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryState
 from .ledger import InputLedger, has_changed_nothing
-from .refusals import describe_refusal
+from .refusals import build_refusal
 from .settings import InputSettings
 from .submission import SettingsReplaced, UpdateSubmitter
 
@@ -57,7 +56,7 @@ class OrderedApplier:
             if delivery.state is DeliveryState.REFUSED:
                 self._ledger.count_redelivered()
             elif error is None:
-                if not delivery.updates:
+                if not delivery.updates and delivery.before is None:
                     self._finish(delivery, has_effect=bool(delivery.skipped_element_count))
             elif await self._submitter.was_applied(delivery):  # with the settings from before a restart or a reload
                 delivery.state = DeliveryState.APPLIED
@@ -108,7 +107,7 @@ class OrderedApplier:
 
     async def _refuse(self, failures: Sequence[tuple[Delivery, Exception]]) -> None:
         """Store refused messages so that they survive a crash or a takeover, and count them."""
-        refusals = [Refusal(each.message, describe_refusal(error), each.idempotency_key) for each, error in failures]
+        refusals = [build_refusal(each.message, error, each.idempotency_key) for each, error in failures]
         await self._attempts.repeat(partial(self._ledger.set_aside, refusals))
         await self._attempts.repeat(self._state_file.wait_until_shared)
         for (delivery, error), refusal in zip(failures, refusals, strict=True):
@@ -122,7 +121,7 @@ def _assign_updates(delivery: Delivery, settings: InputSettings) -> Exception | 
     """Convert the message of a delivery. Return the error if that fails."""
     delivery.converted_with = settings
     try:
-        delivery.updates, delivery.skipped_element_count = settings.converter.convert(delivery.message)
+        delivery.updates, delivery.skipped_element_count, delivery.before = settings.converter.convert(delivery.message)
     except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
         return error
     return None

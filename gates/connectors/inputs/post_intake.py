@@ -31,7 +31,7 @@ from triplewire.gates.sparql.update import WriteExecutor
 
 from .input import IntakeState
 from .ledger import InputLedger, has_changed_nothing
-from .refusals import describe_refusal, is_broker_trouble, is_message_fault
+from .refusals import build_refusal, describe_refusal, is_broker_trouble, is_message_fault
 from .retry import attach_stored_key, encode_sender_key
 from .settings import InputSettings, SettingsSwitch
 
@@ -83,7 +83,7 @@ class PostIntake:
                 return await self._apply_message(post, message, keys, settings)
             except UpdateTimedOut as error:
                 key = await self._state_file.call(_derive_deduplication_key, post, keys)
-                await self._refuse(post, Refusal(message, describe_refusal(error), key, keys.retry_key))
+                await self._refuse(post, build_refusal(message, error, key, keys.retry_key))
                 self._ledger.record_timeout()
                 raise
             except RequestError as error:
@@ -93,8 +93,13 @@ class PostIntake:
                         "this message was not applied; send it with a new key"
                     ) from error
                 if is_message_fault(error) and not is_broker_trouble(error):
-                    await self._refuse(post, Refusal(message, describe_refusal(error), *keys))
+                    await self._refuse(post, build_refusal(message, error, *keys))
                 raise
+
+    def count_unread(self, input_name: str, error: RequestError) -> None:
+        """Count a post that was refused before its body was read."""
+        self._ledger.count_refused(build_refusal(InputMessage(f"{INPUTS_URL_PATH}/{input_name}", b"", None), error))
+        self._ledger.record_outcome(is_refused=True)
 
     async def _apply_message(
         self, post: Post, message: InputMessage, keys: _PostKeys, settings: InputSettings
@@ -145,7 +150,7 @@ def _derive_deduplication_key(post: Post, keys: _PostKeys) -> str:
 def _convert(message: InputMessage, settings: InputSettings) -> tuple[Update | None, PostOutcome]:
     """Return a message's one update, if it has elements. Raise `RequestError` if the message is invalid."""
     try:
-        updates, skipped_count = settings.converter.convert(message)
+        updates, skipped_count, _ = settings.converter.convert(message)
         return combine_updates(updates) if updates else None, PostOutcome(len(updates), skipped_count)
     except RequestError:
         raise

@@ -12,7 +12,16 @@ from collections import deque
 from http import HTTPStatus
 from itertools import islice
 
-from triplewire.broker.errors import BrokerError, EndpointError, Overloaded, RequestError, StoreError, UpdateTimedOut
+from triplewire.broker.errors import (
+    BrokerError,
+    EndpointError,
+    Overloaded,
+    RequestError,
+    RequestTooLarge,
+    StoreError,
+    UpdateTimedOut,
+)
+from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.set_aside import Refusal, SetAsideSummary
 
 log = logging.getLogger("triplewire.gates.connectors")
@@ -53,6 +62,11 @@ def describe_refusal(error: Exception) -> str:
     """Return the reason for a refusal, as a short text that can be stored."""
     reason = error.description if isinstance(error, RequestError | UpdateTimedOut) else repr(error)
     return reason[:300].encode(errors="backslashreplace").decode()  # JSON can contain lone surrogates
+
+
+def build_refusal(message: InputMessage, error: Exception, delivery_key: str = "", retry_key: str = "") -> Refusal:
+    """Return the record of a message that is refused because of `error`."""
+    return Refusal(message, describe_refusal(error), delivery_key, retry_key, isinstance(error, RequestTooLarge))
 
 
 class RefusalMonitor:

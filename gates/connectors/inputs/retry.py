@@ -17,7 +17,7 @@ import time
 import uuid
 from dataclasses import dataclass, replace
 
-from triplewire.broker.errors import Overloaded, ShuttingDown
+from triplewire.broker.errors import MalformedRequest, Overloaded, ShuttingDown
 from triplewire.broker.model import Update
 from triplewire.gates.connectors.conversion.combined_update import combine_updates
 from triplewire.gates.connectors.conversion.template import MessageConversionResult
@@ -141,6 +141,11 @@ class SetAsideRetrier:
             raise ShuttingDown("the input is stopping; the remaining messages stay set aside")
 
     def _convert(self, message: InputMessage, settings: InputSettings) -> MessageConversionResult:
+        if settings.config.before:
+            raise MalformedRequest(
+                "a feed with `before` applies only its current document, since a stored one could bring back what has "
+                "left the feed; discard this one"
+            )
         return settings.converter.convert(self._ledger.reveal_secrets(message))
 
     async def _retry_message(self, stored: SetAsideMessage, settings: InputSettings, report: RetryReport) -> None:

@@ -24,6 +24,7 @@ from functools import partial
 from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Update, UpdateResult
 from triplewire.gates.connectors.conversion.combined_update import combine_updates
+from triplewire.gates.connectors.conversion.snapshot import prepend_update
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .attempts import Attempts
@@ -63,7 +64,11 @@ class UpdateSubmitter:
             Exception: The error of the last attempt, if the update is given up.
         """
         key = next((delivery.idempotency_key for delivery in reversed(batch) if delivery.idempotency_key), "")
-        update = combine_updates([update for delivery in batch for update in delivery.updates])
+        updates = [update for delivery in batch for update in delivery.updates]
+        if (before := batch[0].before) is None:
+            update = combine_updates(updates)
+        else:
+            update = prepend_update(before, combine_updates(updates) if updates else None)
         attempt = partial(self._submit_once, batch, replace(update, idempotency_key=key))
         internal_error_count = 0
         while True:

@@ -37,13 +37,15 @@ _MAX_PAGE_BYTES = 1024 * 1024
 class Refusal(NamedTuple):
     """A message that could not become an update. `delivery_key` is its idempotency key, if it has one.
 
-    A message with a `retry_key` must be applied under that key, because its sender can repeat it.
+    A message with a `retry_key` must be applied under that key, because its sender can repeat it. A message that
+    `is_too_large` for the input's limits is stored only if that leaves half of the room free, so it evicts nothing.
     """
 
     message: InputMessage
     reason: str
     delivery_key: str = ""
     retry_key: str = ""
+    is_too_large: bool = False
 
 
 class SetAsideMessage(NamedTuple):
@@ -207,7 +209,7 @@ class SetAsideMessages:
         self._database.execute(
             "INSERT OR REPLACE INTO set_aside_deliveries VALUES (?, ?)", (number, refusal.delivery_key or None)
         )
-        if size > max_bytes:
+        if size > (max_bytes // 2 - self._draft.size_bytes if refusal.is_too_large else max_bytes):
             self._draft = replace(self._draft, dropped_count=self._draft.dropped_count + 1)
             return
         while self._draft.size_bytes + size > max_bytes:

@@ -14,11 +14,15 @@ import httpx
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, RequestError
 from triplewire.broker.outbound.server_login import read_password
+from triplewire.broker.wire.page_links import find_next_link_in_header
+from triplewire.gates.connectors.conversion.documents import join_pages
 from triplewire.gates.http.decompression import BodyDecompressor
 
+from .feed_pages import FeedPage, PageSequence
 from .http_client import (
     create_http_client,
     describe_unreachable,
+    get_origin,
     list_path_secrets,
     list_request_secrets,
     parse_retry_after,
@@ -51,10 +55,13 @@ class Precondition(NamedTuple):
 
 
 class FeedDocument(NamedTuple):
-    """The decompressed body of a response, and the precondition with which the server sends only a later one."""
+    """The decompressed pages of a feed, and the precondition with which the server sends only a later document.
+
+    Several pages have no precondition, because the first page's validators say nothing about the others.
+    """
 
     body: bytes
-    precondition: Precondition
+    precondition: Precondition | None
 
 
 class FeedClient:
@@ -86,23 +93,20 @@ class FeedClient:
         self._http_client = create_http_client(path, config, _DEFAULT_HEADERS)
 
     async def fetch(self, precondition: Precondition | None) -> FeedDocument | None:
-        """Return the feed's document, or None if the server has no new one.
+        """Return the feed's document with all its pages, or None if the server has no new one.
 
         Raises:
-            PollFailed: The request failed, or exceeded a limit.
+            PollFailed: A request failed, or the pages together exceeded a limit.
         """
+        pages = PageSequence(self._config)
         token = _IS_POLLING.set(True)
         try:
             async with asyncio.timeout(self._config.timeout_s):
-                return await self._follow_redirects(precondition)
-        except (TimeoutError, httpx.TimeoutException):
-            limit = f"{self._config.timeout_s:g} s (timeout_s)"
-            raise PollFailed(f"{self.host} sent no complete response within {limit}") from None
-        except (PollFailed, RequestError) as error:
-            retry_after_s = error.retry_after_s if isinstance(error, PollFailed) else 0.0
-            raise PollFailed(f"{self.host}: {redact_secrets(str(error), self.secrets)}", retry_after_s) from None
+                return await self._fetch_pages(pages, precondition)
         except Exception as error:  # noqa: BLE001 - what a server sends can cause errors other than httpx's own
-            raise PollFailed(redact_secrets(describe_unreachable(self.host, error), self.secrets)) from None
+            place = f", at page {len(pages.bodies) + 1} (follow_pages)" if pages.bodies else ""
+            retry_after_s = error.retry_after_s if isinstance(error, PollFailed) else 0.0
+            raise PollFailed(self._describe_failure(error) + place, retry_after_s) from None
         finally:
             _IS_POLLING.reset(token)
 
@@ -110,9 +114,27 @@ class FeedClient:
         """Close the connection."""
         await self._http_client.aclose()
 
-    async def _follow_redirects(self, precondition: Precondition | None) -> FeedDocument | None:
-        url = self._url
-        has_left_origin = False
+    def _describe_failure(self, error: Exception) -> str:
+        if isinstance(error, TimeoutError | httpx.TimeoutException):
+            return f"{self.host} sent no complete response within {self._config.timeout_s:g} s (timeout_s)"
+        if isinstance(error, PollFailed | RequestError):
+            return f"{self.host}: {redact_secrets(str(error), self.secrets)}"
+        return redact_secrets(describe_unreachable(self.host, error), self.secrets)
+
+    async def _fetch_pages(self, pages: PageSequence, precondition: Precondition | None) -> FeedDocument | None:
+        max_bytes = self._config.document_bytes
+        page = await self._fetch_page(self._url, max_bytes, precondition)
+        if page.body is None and self._config.follow_pages and find_next_link_in_header(page.headers.get("link", "")):
+            page = await self._fetch_page(self._url, max_bytes)  # the page is unchanged, but no longer the only one
+        if page.body is None:
+            return None
+        while (url := await asyncio.to_thread(pages.add, page)) is not None:
+            page = await self._fetch_page(url, max_bytes - pages.size_bytes)
+        precondition = Precondition(page.url, _build_conditional_headers(page.headers))
+        return FeedDocument(join_pages(pages.bodies), precondition if len(pages.bodies) == 1 else None)
+
+    async def _fetch_page(self, url: httpx.URL, max_bytes: int, precondition: Precondition | None = None) -> FeedPage:
+        has_left_origin = get_origin(url) != get_origin(self._url)
         for _ in range(_MAX_REDIRECTS + 1):
             headers = httpx.Headers(None if has_left_origin else self._private_headers)
             conditions = precondition.headers if precondition is not None and precondition.url == url else {}
@@ -120,9 +142,10 @@ class FeedClient:
             self._http_client.cookies.clear()  # a cookie would also go to the other ports of its host
             async with self._http_client.stream("GET", url, headers=headers) as response:
                 if response.next_request is None:
-                    return await self._read_document(response, is_conditional=bool(conditions))
+                    body = await self._read_content(response, max_bytes, is_conditional=bool(conditions))
+                    return FeedPage(url, response.headers, body)
                 target = response.next_request.url
-            if _get_origin(target) != _get_origin(self._url):
+            if get_origin(target) != get_origin(self._url):
                 self._check_foreign_redirect(url, target)
                 has_left_origin = True
             url = target
@@ -138,27 +161,30 @@ class FeedClient:
         if self._config.certificate or repeats_parameter or any(text in parts for text in self._credentials):
             raise PollFailed(f"{redirect}, because it could pass on a secret; if the feed has moved, change url")
 
-    async def _read_document(self, response: httpx.Response, *, is_conditional: bool) -> FeedDocument | None:
+    async def _read_content(self, response: httpx.Response, max_bytes: int, *, is_conditional: bool) -> bytes | None:
         status = response.status_code
         if status == httpx.codes.NO_CONTENT or (status == httpx.codes.NOT_MODIFIED and is_conditional):
             return None
         if status not in {httpx.codes.OK, httpx.codes.NON_AUTHORITATIVE_INFORMATION}:
             retry_after_s = parse_retry_after(response.headers.get("retry-after", ""))
-            raise PollFailed(f"the status is {status} {httpx.codes.get_reason_phrase(status)}".strip(), retry_after_s)
-        body = await self._read_body(response)
+            reason = f"the status is {status} {httpx.codes.get_reason_phrase(status)}".strip()
+            if self._private_headers and get_origin(response.url) != get_origin(self._url):
+                reason += " after a redirect to another origin, which gets neither the login nor the headers"
+            raise PollFailed(reason, retry_after_s)
+        body = await self._read_body(response, max_bytes)
         is_declared_html = response.headers.get("content-type", "").lower().startswith("text/html")
         if _HTML_START_PATTERN.match(body) or (is_declared_html and body[:1000].lstrip().startswith(b"<")):
             raise PollFailed("the response is an HTML page, such as an error or a login form")
-        return FeedDocument(body, Precondition(response.url, _build_conditional_headers(response.headers)))
+        return body
 
-    async def _read_body(self, response: httpx.Response) -> bytes:
+    async def _read_body(self, response: httpx.Response, max_bytes: int) -> bytes:
         coding = response.headers.get("content-encoding", "").strip().lower()
         decompressor = None if coding in {"", "identity"} else BodyDecompressor(coding)
         body = bytearray()
         async for data in response.aiter_raw():
             for chunk in (data,) if decompressor is None else decompressor.decompress(data):
                 body += chunk
-                if max(len(body), response.num_bytes_downloaded) > self._config.document_bytes:
+                if max(len(body), response.num_bytes_downloaded) > max_bytes:
                     raise PollFailed(f"the document is over {self._config.document_bytes} bytes (document_bytes)")
                 await asyncio.sleep(0)  # a little compressed data can be a lot of work
         if decompressor is not None:
@@ -193,7 +219,3 @@ def _build_conditional_headers(headers: httpx.Headers) -> dict[str, str]:
     if modified and modified.isascii() and modified != headers.get("date"):
         return {"if-modified-since": modified}
     return {}
-
-
-def _get_origin(url: httpx.URL) -> tuple[str, bytes]:
-    return url.scheme, url.netloc  # httpx leaves out a default port

@@ -24,6 +24,11 @@ def describe_unreachable(host: str, error: Exception) -> str:
     return f"{host} can't be reached: {str(error) or type(error).__name__}"
 
 
+def get_origin(url: httpx.URL) -> tuple[str, bytes]:
+    """Return the scheme of a URL, and its host with any port other than the default."""
+    return url.scheme, url.netloc
+
+
 def list_request_secrets(url: httpx.URL, header_values: Collection[str]) -> list[str]:
     """Return the parts of a request's query and headers that may be tokens."""
     parameters = url.query.decode().split("&")

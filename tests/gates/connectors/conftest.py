@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.connectors import running_connectors
+from support.feeds import FeedServer, build_feed_settings
 from support.npm import install_npm_packages
 from support.numbered_readings import READINGS_QUERY
 from support.requirements import program
@@ -88,6 +89,18 @@ def run_connectors(engine, tmp_path):
             yield connectors
 
     return run
+
+
+@pytest.fixture
+def feed():
+    with FeedServer() as server:
+        yield server
+
+
+@pytest.fixture
+def poll(run_connectors, feed):
+    """Run the input `a`, by default on the feed's URL."""
+    return lambda url=feed.url, **more: run_connectors(inputs={"a": build_feed_settings(url, **more)})
 
 
 @pytest.fixture

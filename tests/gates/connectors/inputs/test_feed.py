@@ -14,7 +14,7 @@ import time
 
 import pytest
 from support.certificates import LocalAuthority
-from support.feeds import FeedServer, build_feed_settings, encode_readings
+from support.feeds import FeedServer, build_feed_settings, encode_readings, read_health, serve
 from support.waiting import until
 
 from triplewire.broker.config import Config, build_section
@@ -29,31 +29,9 @@ KEY = "key-in-the-query"
 
 
 @pytest.fixture
-def feed():
-    with FeedServer() as server:
-        yield server
-
-
-@pytest.fixture
 def secret_file(tmp_path):
     (tmp_path / "secret").write_text(f"{SECRET}\n")
     return str(tmp_path / "secret")
-
-
-@pytest.fixture
-def poll(run_connectors, feed):
-    """Run the input `a`, by default on the feed's URL."""
-    return lambda url=feed.url, **more: run_connectors(inputs={"a": build_feed_settings(url, **more)})
-
-
-async def serve(feed, document):
-    """Change the feed's document, and wait until the input has processed it."""
-    feed.document = document
-    await until(feed.has_more_requests())
-
-
-def read_health(connectors):
-    return connectors.status().report["inputs"]["of"]["a"]
 
 
 @pytest.mark.parametrize("has_etag", [True, False])
@@ -277,6 +255,9 @@ async def test_https_needs_the_certificate_authority_and_is_never_left(poll, fee
     ("settings", "cause"),
     [
         ({"every_s": 0}, "every_s"),
+        ({"before": "CLEAR"}, "before"),
+        ({"before": "# nothing"}, "before"),
+        ({"before": "CLEAR GRAPH no:g"}, "before"),
         ({"batch": 2}, "batch"),
         ({"receive": True}, "url"),
         ({"url": "mqtt://127.0.0.1/a"}, "every_s"),
