@@ -41,7 +41,6 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .canonical import check_term_lengths
-from .inferred_transfers import serialize_with_markers
 from .operations import (
     ClearOperation,
     CreateOperation,
@@ -54,6 +53,7 @@ from .operations import (
 )
 from .staged import PendingQuadChanges
 from .templates import GraphRef, reject_quads_with_placeholders
+from .transfers import serialize_transfer, serialize_with_markers
 
 Solution: TypeAlias = Mapping[str, Term | None]
 WhereSolverFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
@@ -273,10 +273,15 @@ class UpdateDeltaBuilder:
     def _simulate_add_copy_or_move(self, operation: GraphTransferOperation) -> None:
         """Add the effect of an ADD, COPY or MOVE to the pending changes (SPARQL 1.1 Update, 3.2.3 to 3.2.5).
 
-        Nothing happens if both graphs are the same. The inferred triples of a named graph are left out.
+        Nothing changes if both graphs are the same, or if the source does not exist. The inferred triples of a named
+        graph are left out.
         """
         source, target = operation.source, operation.target
         if source == target:
+            return
+        if not operation.silent and operation.sparql_keyword != "ADD":
+            self._require_graph_exists(source)
+        if not self._pending_changes.has_graph(source):
             return
         is_asserted_only = self._has_inferred_triples(source)
         quads = [
@@ -284,11 +289,9 @@ class UpdateDeltaBuilder:
             for quad in self._pending_changes.list_quads(source, is_asserted_only=is_asserted_only)
         ]
         if operation.sparql_keyword != "ADD":
-            self._pending_changes.drop_graph(target)
+            self._pending_changes.clear_graph(target)
         self._pending_changes.insert(quads)
         if operation.sparql_keyword == "MOVE":
-            if not operation.silent:
-                self._require_graph_exists(source)
             self._pending_changes.drop_graph(source)
 
     def _has_inferred_triples(self, graph: GraphRef) -> bool:
@@ -320,11 +323,8 @@ def _serialize_for_dry_run(index: int, operation: Operation) -> str:
             return f"{'DROP' if drop else 'CLEAR'} {_format_silent_keyword(silent)} {_format_graph_reference(target)}"
         case CreateOperation(graph, silent):
             return f"CREATE {_format_silent_keyword(silent)} {_format_graph_reference(graph)}"
-        case GraphTransferOperation(kind, source, target, silent):
-            return (
-                f"{kind} {_format_silent_keyword(silent)} {_format_graph_reference(source)} "
-                f"TO {_format_graph_reference(target)}"
-            )
+        case GraphTransferOperation():
+            return serialize_transfer(operation)
         case LoadOperation():
             raise AssertionError("documents are fetched before a plan is made")
 

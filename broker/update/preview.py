@@ -130,7 +130,8 @@ def _find_writes(operation: Operation) -> Iterator[_Write]:
                 yield _Write(False, _match_graph(DefaultGraph(), DefaultGraph()))
         case GraphTransferOperation(keyword, source, destination) if source != destination:
             if keyword != "ADD":
-                yield _Write(False, _match_graph(destination, destination))
+                existence = f"GRAPH {source} {{ }}" if isinstance(source, NamedNode) else ""
+                yield _Write(False, f"{existence} {_match_graph(destination, destination)}")
             yield _Write(True, _match_graph(source, destination))
             if keyword == "MOVE":
                 yield _Write(False, _match_graph(source, source))

@@ -112,7 +112,8 @@ def reporting():
 @pytest.mark.parametrize(
     "update",
     [
-        *["DROP ALL", "CLEAR NAMED", "DROP GRAPH %s", "CLEAR GRAPH %s", "COPY :empty TO %s", "MOVE %s TO :g"],
+        *["DROP ALL", "CLEAR NAMED", "DROP GRAPH %s", "CLEAR GRAPH %s", "MOVE %s TO :g"],
+        "CREATE GRAPH :empty ; COPY :empty TO %s",
         "DELETE DATA { GRAPH %s { :a :p 1 } }",
         "DELETE WHERE { GRAPH %s { :a :p ?o } }",
         "DELETE WHERE { GRAPH ?g { ?s ?p ?o } }",

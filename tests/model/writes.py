@@ -144,13 +144,15 @@ def _draw_transfer(rng, _):
 
     def plan(model, client):
         require(client.may_read(source) and client.may_append(target))
+        require(not source or client.may_append(source))
         emptied = {"ADD": [], "COPY": [target], "MOVE": [source, target]}[verb]
         require(all(map(client.may_write, emptied)))
         deleted = [quad for quad in model.asserted if quad[3] in emptied]
         quads = model.view.quads if source == DEFAULT else model.asserted
         return Change(deleted, [(*quad[:3], target) for quad in _select_graph(quads, source)])
 
-    return _update(f"{verb} SILENT {source or 'DEFAULT'} TO {target or 'DEFAULT'}", plan)
+    creation = f"CREATE SILENT GRAPH {source} ; " if source else ""  # the model does not know which graphs exist
+    return _update(f"{creation}{verb} {source or 'DEFAULT'} TO {target or 'DEFAULT'}", plan)
 
 
 def _draw_graph_write(rng, model):

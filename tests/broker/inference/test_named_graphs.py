@@ -20,6 +20,7 @@ from support.automation import (
     triggers,
 )
 from support.examples import examples, slow_after
+from support.reference_updates import apply_reference_update
 from support.stores import EX
 
 from triplewire.broker.derived_graphs import is_derived_graph
@@ -114,7 +115,7 @@ def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_ot
                         broker.update(update)
                 else:
                     broker.update(update)
-                    asserted.update(update, prefixes=PREFIXES)
+                    apply_reference_update(asserted, update, prefixes=PREFIXES)
                 assert broker.quads == compute_naive_closures(asserted, graphs, rules), update
                 assert check_health(broker)["graphs"] == sum(
                     map(broker.store.dataset.store.contains_named_graph, graphs)

@@ -7,6 +7,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import NamedNode, Store
 from support.examples import examples
+from support.reference_updates import apply_reference_update, clone_store
 from support.sparql_strategies import PROLOGUE, data_blocks, updates
 from w3c.isomorphism import isomorphic
 
@@ -27,14 +28,6 @@ def plan_delta(store: Store, text: str):
     return UpdateDeltaBuilder(store, "", PARSER.parse(text), BASE).compute_delta()
 
 
-def clone_store(store: Store) -> Store:
-    copy = Store()
-    copy.extend(store)
-    for graph in store.named_graphs():
-        copy.add_graph(graph)
-    return copy
-
-
 def as_tuples(quads) -> list:
     return [(quad.subject, quad.predicate, quad.object, quad.graph_name) for quad in quads]
 
@@ -43,7 +36,7 @@ def assert_plan_matches_oxigraph(store: Store, text: str, for_oxigraph: str | No
     """Assert that the planned delta is minimal, has the effect of `Store.update`, and is computed without writing."""
     reference, before, graphs = clone_store(store), set(store), set(store.named_graphs())
     try:
-        reference.update(for_oxigraph or text, base_iri=BASE)
+        apply_reference_update(reference, for_oxigraph or text, base_iri=BASE)
     except (SyntaxError, RuntimeError) as error:
         oxigraph_error: Exception | None = error
     else:
@@ -95,6 +88,8 @@ UPDATES = [
     "ADD <g> TO <g>",
     "MOVE SILENT <nope> TO <g>",
     "MOVE <nope> TO <g>",
+    "COPY <e> TO <g> ; COPY SILENT <g> TO DEFAULT ; INSERT { <a> <sees> ?o } WHERE { ?s ?p ?o }",
+    "MOVE SILENT <g> TO <k> ; MOVE SILENT <g> TO <k> ; INSERT { ?s ?p ?o } WHERE { GRAPH <k> { ?s ?p ?o } }",
     "COPY DEFAULT TO <e> ; ADD <e> TO <g> ; DROP GRAPH <e> ; CREATE GRAPH <e>",
     "",
     "INSERT DATA { <a> <b> <c> } ;",
@@ -119,6 +114,16 @@ def test_planned_changes_equal_those_that_oxigraph_makes_for_every_kind_of_opera
     store = Store()
     store.update(DATA, base_iri=BASE)
     assert_plan_matches_oxigraph(store, text)
+
+
+@pytest.mark.parametrize("keyword", ["COPY", "MOVE"])
+@pytest.mark.parametrize("target", ["<g>", "DEFAULT"])
+def test_transfer_from_a_missing_graph_leaves_the_target_alone(keyword, target):
+    store = Store()
+    store.update(DATA, base_iri=BASE)
+    with pytest.raises(BrokerError, match="stagign"):
+        plan_delta(store, f"{keyword} <stagign> TO {target}")
+    assert not plan_delta(store, f"{keyword} SILENT <stagign> TO {target}")
 
 
 def test_declarations_between_operations_are_accepted():

@@ -1,6 +1,8 @@
-"""The dry run (plan.py) of an update that copies, moves or adds a named graph with inferred triples.
+"""COPY, MOVE and ADD in the dry run of an update (plan.py), where Oxigraph's own operations would be wrong.
 
-Those operations take only asserted triples. Oxigraph's own would take all, and a later WHERE clause would see them in
+Oxigraph empties the target even if the source does not exist. So each operation is written as a DELETE and an INSERT.
+
+The operations take only asserted triples. Oxigraph's own would take all, and a later WHERE clause would see them in
 the target. So the dry run leaves out the triples that have a *marker* in the source's graph of inferred triples. It
 also deletes the markers that earlier operations outdate, by emptying the source or by inserting into it. A template
 whose graph is a variable does not do that.
@@ -8,7 +10,7 @@ whose graph is a variable does not do that.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
@@ -28,8 +30,8 @@ def serialize_with_markers(
 ) -> str:
     """Return the text that replaces `serialize(operation)` if the graphs in `sources` have inferred triples."""
     match operation:
-        case GraphTransferOperation(source=source, target=target) if source != target:
-            texts = list(_serialize_transfer(operation, sources))
+        case GraphTransferOperation():
+            texts = [serialize_transfer(operation, sources)]
         case ClearOperation(target_graph=NamedNode() as graph) if graph in sources:
             texts = [serialize(operation), f"DROP SILENT GRAPH {_name_marker_graph(graph)}"]
         case InsertOrDeleteDataOperation(is_insert=True, quad_template=template):
@@ -43,23 +45,33 @@ def serialize_with_markers(
     return " ; ".join(texts)
 
 
-def _serialize_transfer(operation: GraphTransferOperation, sources: AbstractSet[GraphRef]) -> Iterator[str]:
-    def drop(graph: GraphRef) -> Iterator[str]:
-        yield f"DROP SILENT GRAPH {graph}" if isinstance(graph, NamedNode) else "DROP DEFAULT"
-        if graph in sources:
-            yield f"DROP SILENT GRAPH {_name_marker_graph(graph)}"
+def serialize_transfer(operation: GraphTransferOperation, sources: AbstractSet[GraphRef] = frozenset()) -> str:
+    """Write a COPY, MOVE or ADD as other operations. The graphs in `sources` have inferred triples."""
 
-    def match(graph: GraphRef) -> str:
-        return f"GRAPH {graph} {{ ?s ?p ?o }}" if isinstance(graph, NamedNode) else "?s ?p ?o"
+    def list_with_markers(graph: GraphRef) -> list[GraphRef]:
+        return [graph, _name_marker_graph(graph)] if graph in sources else [graph]
+
+    def match(graph: GraphRef, pattern: str = "?s ?p ?o") -> str:
+        return f"GRAPH {graph} {{ {pattern} }}" if isinstance(graph, NamedNode) else pattern
 
     source, target = operation.source, operation.target
+    if source == target:
+        return "INSERT DATA { }"
+    texts = []
     if operation.sparql_keyword != "ADD":
-        yield from drop(target)
+        texts += [
+            f"DELETE {{ {match(graph)} }} WHERE {{ {match(source, '')} {match(graph)} }}"
+            for graph in list_with_markers(target)
+        ]
     deletion = f"DELETE {{ {match(_name_marker_graph(target))} }}" if target in sources else ""
     condition = f"FILTER NOT EXISTS {{ {match(_name_marker_graph(source))} }}" if source in sources else ""
-    yield f"{deletion} INSERT {{ {match(target)} }} WHERE {{ {match(source)} {condition} }}"
+    texts.append(f"{deletion} INSERT {{ {match(target)} }} WHERE {{ {match(source)} {condition} }}")
     if operation.sparql_keyword == "MOVE":
-        yield from drop(source)
+        texts += [
+            f"DROP SILENT GRAPH {graph}" if isinstance(graph, NamedNode) else "DROP DEFAULT"
+            for graph in list_with_markers(source)
+        ]
+    return " ; ".join(texts)
 
 
 def _add_markers(
