@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
 from itertools import filterfalse, islice
+from operator import attrgetter
 from typing import Any
 
 import pyoxigraph
@@ -16,11 +18,16 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity
 
 _MAX_MATCHES_OF_SUBJECT = 1000
-_MAX_MATCHES_OF_OBJECT = 64  # with more, Oxigraph may know a better order of the patterns
+_MAX_MATCHES_OF_OBJECT = 64  # with more, another order of the patterns may be better
+_KEY_GETTERS = [(attrgetter(node, "predicate"), attrgetter(node)) for node in ("subject", "object")]
 
 
 class NeedsGeneralPlannerError(Exception):
     """Raised when a prepared update cannot be sure of the result, may be refused, or would take too long."""
+
+
+class TooManyMatchesError(NeedsGeneralPlannerError):
+    """Raised when a pattern matches so many quads that the lookups should start at another pattern."""
 
 
 class StoreOverlay:
@@ -41,7 +48,7 @@ class StoreOverlay:
         self._remaining_steps = max_steps
         self._inserted: set[Quad] = set()
         self._deleted: set[Quad] = set()  # a quad that is in both sets was inserted last
-        self._inserted_by_node: dict[Any, set[Quad]] | None = {} if is_read_after_writes else None
+        self._inserted_index = _QuadIndex(self._inserted) if is_read_after_writes else None
         self._new_graphs: set[NamedNode] = set()
 
     def spend(self, steps: int) -> None:
@@ -52,8 +59,7 @@ class StoreOverlay:
 
     def find_quads(self, subject: Any, predicate: Any, object_: Any, graph: Any) -> list[Quad]:
         """Return the quads that match a pattern, in which None is a wildcard. The subject or the object is required."""
-        node = object_ if subject is None else subject
-        if node is None:
+        if subject is None and object_ is None:
             raise NeedsGeneralPlannerError
         if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
             _check_graph(graph, self._rights.may_read)
@@ -63,22 +69,23 @@ class StoreOverlay:
         except TypeError:  # a variable holds a term that can't be a subject or a predicate
             quads = []
         self._remaining_steps -= 1 + len(quads)
-        if len(quads) > limit or self._remaining_steps < 0:
+        if self._remaining_steps < 0:
             raise NeedsGeneralPlannerError
+        if len(quads) > limit:
+            raise TooManyMatchesError
         if self._deleted and not self._deleted.isdisjoint(quads):
             # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
             if not all(quad in self._store for quad in self._deleted.intersection(quads)):
                 raise NeedsGeneralPlannerError
             quads = list(filterfalse(self._deleted.__contains__, quads))
-        if self._inserted_by_node and (candidates := self._inserted_by_node.get(node)):
+        if self._inserted_index is not None and (candidates := self._inserted_index.find(subject, predicate, object_)):
+            if len(candidates) > limit:
+                raise TooManyMatchesError
             self.spend(len(candidates))
             quads += [
                 quad
                 for quad in candidates.difference(quads)
-                if (predicate is None or quad.predicate == predicate)
-                and (subject is None or quad.subject == subject)
-                and (object_ is None or quad.object == object_)
-                and quad.graph_name == graph
+                if (object_ is None or quad.object == object_) and quad.graph_name == graph
             ]
         return quads
 
@@ -94,11 +101,10 @@ class StoreOverlay:
             if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
                 _check_graph(graph, self._rights.may_write)
         self._deleted.update(quads)
-        if self._inserted_by_node:
+        if self._inserted_index is not None:
             for quad in self._inserted.intersection(quads):
                 self._inserted.remove(quad)
-                self._inserted_by_node[quad.subject].discard(quad)
-                self._inserted_by_node[quad.object].discard(quad)
+                self._inserted_index.remove(quad)
 
     def insert(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
         """Insert canonical quads. `graphs` are the graphs that they are in."""
@@ -108,10 +114,8 @@ class StoreOverlay:
             if graph is not DEFAULT_GRAPH and not self._store.contains_named_graph(graph):
                 self._new_graphs.add(graph)
         self._inserted.update(quads)
-        if (index := self._inserted_by_node) is not None:
-            for quad in quads:
-                index.setdefault(quad.subject, set()).add(quad)
-                index.setdefault(quad.object, set()).add(quad)
+        if self._inserted_index is not None:
+            self._inserted_index.add(quads)
 
     def build_delta(self) -> QuadDelta:
         """Return the net changes."""
@@ -122,6 +126,33 @@ class StoreOverlay:
             return QuadDelta(inserted, deleted)
         implied = frozenset(self._new_graphs.intersection([quad.graph_name for quad in inserted]))
         return QuadDelta(inserted, deleted, frozenset(self._new_graphs - implied), implicitly_created_graphs=implied)
+
+
+class _QuadIndex:
+    """Indexes of a set of quads, each of which is built when a lookup first needs it."""
+
+    def __init__(self, quads: set[Quad]) -> None:
+        self._quads = quads
+        self._indexes: dict[Callable[[Quad], Any], dict[Any, set[Quad]]] = {}
+
+    def find(self, subject: Any, predicate: Any, object_: Any) -> set[Quad] | None:
+        """Return the quads that have the subject, or else the object, and the predicate unless that is None."""
+        get_key = _KEY_GETTERS[subject is None][predicate is None]
+        index = self._indexes.get(get_key)
+        if index is None:
+            index = self._indexes[get_key] = defaultdict(set)
+            self.add(self._quads)
+        node = object_ if subject is None else subject
+        return index.get(node if predicate is None else (node, predicate))
+
+    def add(self, quads: Collection[Quad]) -> None:
+        for get_key, index in self._indexes.items():
+            for quad in quads:
+                index[get_key(quad)].add(quad)
+
+    def remove(self, quad: Quad) -> None:
+        for get_key, index in self._indexes.items():
+            index[get_key(quad)].discard(quad)
 
 
 def _check_graph(graph: Any, is_permitted: Callable[[str], bool]) -> None:

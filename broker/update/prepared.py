@@ -24,7 +24,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.sparql import placeholders, tree
-from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter, max_planning_cost
+from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
@@ -40,9 +40,11 @@ from .where_steps import NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 # A quad of a template and, if a lookup has the same object, that lookup's pattern and the slot of its match.
 _QuadToBuild: TypeAlias = tuple[QuadSlots, tuple[QuadSlots, int] | None]
 
-_MAX_UPDATE_CHARS = 2 * 1024 * 1024
-# A step takes about 2 µs. Larger updates are evaluated in a reader process, which can be killed.
-_MAX_STEPS = 50_000
+_MAX_UPDATE_CHARS = 32 * 1024 * 1024
+# A step takes about 2 µs. An update that does much more work than its size suggests is evaluated in a reader process,
+# which can be killed.
+_BASE_STEPS, _STEPS_PER_OPERATION_OR_ROW, _MAX_STEPS = 50_000, 100, 2_500_000
+_OPERATIONS_PER_LOCK_RELEASE = 256
 _MAX_STEPS_ON_EVENT_LOOP = 2_000
 _MAX_SLOTS = 256  # each solution is a list of this length
 _MAX_CACHED_SHAPES = 512  # applications have a few dozen updates
@@ -62,7 +64,6 @@ class PreparedUpdatePlanner:
         self._limits = limits
         self._evaluator = evaluator
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
-        self._max_planning_cost = max_planning_cost(limits)
         self._compile_cached = lru_cache(_MAX_CACHED_SHAPES)(self._compile)
         self._new_shape_count = 0  # in the current update
 
@@ -74,32 +75,35 @@ class PreparedUpdatePlanner:
         for substring in _SUBSTRINGS_FOR_GENERAL_PLANNER:
             if substring in text:
                 return None
-        is_inline = self._evaluator is not None and self._evaluator.is_on_event_loop
-        max_steps = _MAX_STEPS_ON_EVENT_LOOP if is_inline else _MAX_STEPS
         try:
             operations = (
                 text.operations if type(text) is SplitUpdateText else split_update(text, self._default_prologue)
             )
-            overlay = StoreOverlay(store, update.rights, max_steps, len(operations) > 1)
-            for prepared, operation in self._prepare(operations):
+            overlay = StoreOverlay(store, update.rights, self._grant_steps(operations), len(operations) > 1)
+            for count, (prepared, operation) in enumerate(self._prepare(operations), 1):
                 prepared.run(operation, overlay)
+                if not count % _OPERATIONS_PER_LOCK_RELEASE and self._evaluator is not None:
+                    self._evaluator.release_store_lock_briefly()
         except (NeedsGeneralPlannerError, ValueError):
             return None
         return overlay.build_delta()
 
+    def _grant_steps(self, operations: Sequence[SplitOperation]) -> int:
+        if self._evaluator is not None and self._evaluator.is_on_event_loop:
+            return _MAX_STEPS_ON_EVENT_LOOP
+        size = sum([len(operation.values_rows) or 1 for operation in operations])
+        return min(_BASE_STEPS + _STEPS_PER_OPERATION_OR_ROW * size, _MAX_STEPS)
+
     def _prepare(self, operations: Sequence[SplitOperation]) -> list[tuple[PreparedOperation, SplitOperation]]:
-        """Pair each operation with its compiled shape, and check that the guard would accept them together."""
+        """Pair each operation with its compiled shape."""
         pairs = []
-        planning_cost = self._new_shape_count = 0
+        self._new_shape_count = 0
         for operation in operations:
             rows = operation.values_rows
             prepared = self._compile_cached(operation.prologue, operation.shape, not rows, *map(type, operation.terms))
             if prepared is None:
                 raise NeedsGeneralPlannerError
-            planning_cost += prepared.planning_cost * (len(rows) or 1)
             pairs.append((prepared, operation))
-        if planning_cost > self._max_planning_cost:
-            raise NeedsGeneralPlannerError
         return pairs
 
     def _compile(self, prologue: str, text: str, has_no_rows: bool, *term_types: type) -> PreparedOperation | None:
@@ -110,16 +114,15 @@ class PreparedUpdatePlanner:
             return None
         shape = SparqlTextShape(prologue, text, tuple([_SHAPE_KIND_BY_TERM_TYPE[type_] for type_ in term_types]))
         example = shape.build_example_text()
-        meter = ComplexityMeter(self._limits)
         try:
-            meter.measure_and_check_limits(
+            ComplexityMeter(self._limits).measure_and_check_limits(
                 shape.fill_in_constants(COSTLIEST_LITERAL if type_ is Literal else "<urn:x>" for type_ in term_types)
             )
             if not constants_match_lexer_tokens(shape) or restrict_remote_access(example, self._config) != example:
                 return None
             match parse_update(example, self._default_prologue, shape.constant_indexes_by_offset()).syntax_tree:
                 case [tree.DataUpdate() | tree.ModifyUpdate(using_graphs=[], using_named_graphs=[]) as node]:
-                    prepared = PreparedOperation.compile(node, len(term_types), self._config.base_iri, meter)
+                    prepared = PreparedOperation.compile(node, len(term_types), self._config.base_iri)
                     return prepared if has_no_rows != bool(prepared.values_slots) else None
         except (NeedsGeneralPlannerError, RequestError, SyntaxError, ValueError, RecursionError):
             pass
@@ -137,13 +140,12 @@ class PreparedOperation:
     blank_node_slots: Sequence[int]
     delete_template: Sequence[_QuadToBuild]
     insert_template: Sequence[_QuadToBuild]
-    planning_cost: int  # at least what the guard counts for the operation, or for each row of its VALUES
 
     @classmethod
     def compile(
-        cls, node: tree.DataUpdate | tree.ModifyUpdate, parameter_count: int, base_iri: str, meter: ComplexityMeter
+        cls, node: tree.DataUpdate | tree.ModifyUpdate, parameter_count: int, base_iri: str
     ) -> PreparedOperation:
-        """Compile an operation that was parsed with placeholders for its terms, and that `meter` has measured.
+        """Compile an operation that was parsed with placeholders for its terms.
 
         Raises:
             NeedsGeneralPlannerError: The operation is unsupported.
@@ -174,7 +176,6 @@ class PreparedOperation:
             blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
             delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
             insert_template=[(quad, None) for quad in insert_slots],
-            planning_cost=meter.planning_cost + 1,  # the guard rounds down
         )
 
     def run(self, operation: SplitOperation, overlay: StoreOverlay) -> None:

@@ -38,7 +38,7 @@ Parameter = NamedNode | Literal | None  # None is UNDEF
 COSTLIEST_LITERAL = '-""^^<urn:x>'
 
 _MAX_PROLOGUE_CHARS = 8 * 1024
-_MAX_TERMS = 100_000
+_MAX_TERMS = 500_000
 _MAX_CACHED_TERMS = 4096
 _MAX_CACHED_TERM_CHARS = 200
 

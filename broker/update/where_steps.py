@@ -23,13 +23,14 @@ from triplewire.broker.sparql.join_order import TermBinding, pattern_selectivity
 
 from .canonical import canonicalize_literal
 from .expressions import Slots, compile_condition, compile_value
-from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
+from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay, TooManyMatchesError
 from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 
 QuadSlots: TypeAlias = tuple[int, int, int, int]  # of a subject, predicate, object and graph
 Step: TypeAlias = Callable[[list[Slots], StoreOverlay], list[Slots]]
 
 NOW = TemplateVariable("NOW()")  # no variable of a client has this name
+_MAX_LOOKUP_ORDERS = 8
 _RDF_TYPE = NamedNode(f"{RDF}type")
 
 
@@ -149,16 +150,37 @@ class WhereClauseCompiler:
         template = QuadTemplate.from_pattern_group(tree.GroupGraphPattern([block]), self._base_iri)
         if template is None or template.blank_node_variables:
             raise NeedsGeneralPlannerError
-        steps: list[Step] = []
-        for quad, _ in order_patterns_for_lookup(template.quads, set(map(TemplateVariable, earlier))):
+        orders = _list_lookup_orders(template.quads, set(map(TemplateVariable, earlier)))
+        step_by_quad: dict[Sequence[TemplateTerm], Step] = {}
+        for quad in orders[0]:
             pattern = self._slots.find_quad_slots(quad, graph)
             variables = [term for term in quad if isinstance(term, TemplateVariable)]
             if len(set(variables)) < len(variables):
                 raise NeedsGeneralPlannerError
             quad_slot = self._slots.add_slot()
             self.lookups_by_object_slot.setdefault(pattern[2], (pattern, quad_slot))
-            steps.append(_create_lookup_step(pattern, quad_slot))
-        return steps
+            step_by_quad.setdefault(quad, _create_lookup_step(pattern, quad_slot))
+        plans = [[step_by_quad[quad] for quad in order] for order in orders]
+        return plans[0] if len(plans) == 1 else [_create_choice_step(plans)]
+
+
+def _list_lookup_orders(
+    quads: Sequence[Sequence[TemplateTerm]], bound_variables: AbstractSet[TemplateTerm]
+) -> list[list[Sequence[TemplateTerm]]]:
+    """List the orders in which to try quad patterns, one for each pattern at which the lookups can start.
+
+    Only the data can tell whether `?s :kind :meter` or `?s :id "m7"` has fewer matches.
+    """
+    best_order = [quad for quad, _ in order_patterns_for_lookup(quads, bound_variables)]
+    orders = [best_order]
+    for first in best_order[1:]:
+        has_subject, _, has_object = [
+            not isinstance(term, TemplateVariable) or term in bound_variables for term in first[:3]
+        ]
+        if has_object and not has_subject and len(orders) < _MAX_LOOKUP_ORDERS:
+            others = [quad for quad in best_order if quad is not first]
+            orders.append([first, *(quad for quad, _ in order_patterns_for_lookup(others, {*bound_variables, *first}))])
+    return orders
 
 
 def order_patterns_for_lookup(
@@ -220,6 +242,22 @@ def _create_lookup_step(pattern: QuadSlots, quad_slot: int) -> Step:
         return results
 
     return look_up
+
+
+def _create_choice_step(plans: list[list[Step]]) -> Step:
+    def run_first_selective_plan(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        for _ in range(len(plans)):
+            results = solutions
+            try:
+                for step in plans[0]:
+                    results = step(results, overlay)
+            except TooManyMatchesError:
+                plans.append(plans.pop(0))  # the next operation of this shape starts with the plan that succeeds
+            else:
+                return results
+        raise TooManyMatchesError
+
+    return run_first_selective_plan
 
 
 def _create_optional_step(steps: Sequence[Step]) -> Step:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from datetime import UTC, datetime
+from itertools import permutations
 from random import Random
 from types import SimpleNamespace
 
@@ -14,7 +15,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from support.examples import slow_after
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.errors import BrokerError, QueryTooComplex
+from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.rights import ALL_RIGHTS, Rights
@@ -248,7 +249,7 @@ def test_now_is_one_canonical_time_and_uuids_differ():
         "INSERT { e:s e:p ?v40 } WHERE { BIND('ab' AS ?v0) "
         + " ".join(f"BIND(CONCAT(?v{number}, ?v{number}) AS ?v{number + 1})" for number in range(40))
         + " }",
-        f"INSERT {{ e:s e:p ?v }} WHERE {{ VALUES ?v {{ {'1 ' * 200_000} }} }}",
+        f"INSERT {{ e:s e:p ?v }} WHERE {{ VALUES ?v {{ {'1 ' * 600_000} }} }}",
     ],
     ids=["product", "doubled string", "rows"],
 )
@@ -266,18 +267,28 @@ def test_event_loop_gets_less_work_than_the_core_thread():
     assert len(plan(text, store, evaluator=SimpleNamespace(is_on_event_loop=False)).inserted) == 60
 
 
-@pytest.mark.parametrize(
-    "build_text",
-    [
-        lambda where, count: " ; ".join([f"DELETE {{ e:s e:p 1 }} WHERE {{ {where} }}"] * count),
-        lambda where, count: f"DELETE {{ e:s e:p 1 }} WHERE {{ VALUES ?v {{ {'1 ' * count * 500} }} {where} }}",
-    ],
-    ids=["operations", "rows"],
-)
-def test_limit_on_planning_applies_to_the_whole_request(build_text):
-    limits = LimitsConfig(joins=32)
-    where = " . ".join(f"e:s e:p ?o{number}" for number in range(25))
-    assert plan(f"DELETE {{ e:s e:p 1 }} WHERE {{ {where} }}", limits=limits) is not None
-    assert plan(build_text(where, 12), limits=limits) is None
-    with pytest.raises(QueryTooComplex):
-        build_update_planners(CONFIG, limits)[-1].compute_delta(pyoxigraph.Store(), Update(build_text(where, 12)))
+def create_sensors(count):
+    store = pyoxigraph.Store()
+    sensors = (f"e:s{number} a e:Sensor ; e:kind 'meter' ; e:id {number} ; e:value 0 ." for number in range(count))
+    store.update(f"PREFIX e: <urn:> INSERT DATA {{ {' '.join(sensors)} }}")
+    return store
+
+
+@pytest.mark.parametrize("patterns", list(permutations(["a e:Sensor", "e:kind 'meter'", "e:id #"])))
+def test_lookups_start_at_the_rare_constant_in_any_order_of_the_patterns(patterns):
+    """The new value is also the last sensor's ID."""
+    operation = (
+        f"DELETE {{ ?s e:value ?v }} INSERT {{ ?s e:value 99 }} WHERE {{ ?s {' ; '.join(patterns)} ; e:value ?v }}"
+    )
+    text, store = " ; ".join(operation.replace("#", str(number)) for number in range(100)), create_sensors(100)
+    delta = plan(text, store)
+    assert delta.deleted == set(store.quads_for_pattern(None, NamedNode("urn:value"), None))
+    assert delta.inserted == {Quad(quad.subject, quad.predicate, Literal(99)) for quad in delta.deleted}
+
+
+@pytest.mark.parametrize("has_rows", [False, True])
+def test_budget_grows_with_the_request(has_rows):
+    operation = "DELETE {{ ?s e:value ?v }} WHERE {{ VALUES ?id {{ {} }} ?s e:id ?id ; a ?c ; e:kind ?k ; e:value ?v }}"
+    numbers = list(map(str, range(6000)))
+    text = operation.format(" ".join(numbers)) if has_rows else " ; ".join(map(operation.format, numbers))
+    assert len(plan(text, create_sensors(6000)).deleted) == 6000
