@@ -7,7 +7,8 @@ import inspect
 import math
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -37,6 +38,7 @@ from triplewire.clients.historic.loading.online import (
     UploadChunkSettings,
 )
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
+from triplewire.clients.historic.spark.versions import check_spark_version
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -110,6 +112,9 @@ class SparkOptions:
         """
         try:
             # Imported here, because most commands do not need Spark.
+            import pyspark
+
+            check_spark_version(pyspark.__version__)
             from triplewire.clients.historic.spark.internals import is_spark_running
             from triplewire.clients.historic.spark.session import spark_session
         except ModuleNotFoundError as error:
@@ -342,9 +347,27 @@ load_pacing_options = _option_group(
     ),
 )
 _spark_option = functools.partial(click.option, cls=SectionOption, section="Spark")
-spark_options = _option_group(
+_spark_option_group = _option_group(
     "spark",
     _build_spark_options,
     _spark_option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
     _spark_option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
 )
+
+
+def spark_options(command: CommandT) -> CommandT:
+    """Add Spark's options to a command, and make the command report a failed job by its cause."""
+    return _spark_option_group(_translate_job_failures()(command))
+
+
+@contextmanager
+def _translate_job_failures() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        # Spark's exception classes can be imported only if the extra is installed.
+        if not type(error).__module__.startswith(("pyspark.", "py4j.")):
+            raise
+        from triplewire.clients.historic.spark.failures import describe_spark_failure
+
+        raise click.ClickException(f"the Spark job failed: {describe_spark_failure(error)}") from error

@@ -46,6 +46,7 @@ from triplewire.clients.historic.journal.origin import (
     JournalReadError,
     JournalUnavailable,
 )
+from triplewire.clients.historic.spark.failures import describe_spark_failure
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 ARCHIVE_FORMAT_VERSION: Final = 1
@@ -57,13 +58,11 @@ _MAX_RETAINED_MANIFESTS: Final = 5
 _ARCHIVE_MARKER_FILE: Final = "ARCHIVE"
 SPARK_SINK_LOG_FOLDER: Final = "_spark_metadata"
 _COMPACTED_SINK_LOG_SUFFIX: Final = ".compact"
-_STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
-_MAX_SPARK_ERROR_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
-# Matches the last line of a Triplewire traceback inside one of Spark's error messages.
 _WORKER_FAILURE: Final = re.compile(
     "Python worker failed to connect back|waiting for the Python worker to connect back|Python worker exited "
     "unexpectedly"
 )
+# Matches the last line of a Triplewire traceback inside one of Spark's error messages.
 _TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
 
@@ -309,7 +308,7 @@ def to_history_error(error: Exception) -> HistoryError:
     if not error_lines and _WORKER_FAILURE.search(str(error)):
         return JournalUnavailable("a Python worker of Spark did not start in time, or was killed")
     if not error_lines:
-        return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_SPARK_ERROR_CHARS])
+        return HistoryError(describe_spark_failure(error))
     name, message = error_lines[-1]
     error_classes: dict[str, type[HistoryError]] = {
         kind.__name__: kind for kind in (JournalGap, JournalUnavailable, JournalReadError)

@@ -229,9 +229,9 @@ def compact_current_generation(archive: Archive, manifest: ArchiveManifest) -> A
     write_compacted_generation(archive, manifest.generation, archive.read_uncompacted_rows(manifest))
     next_manifest = manifest.with_next_generation(position)
     archive.publish_manifest(next_manifest)
-    for name in archive.files.list_names("live"):
-        if name < uncompacted_generation_folder(manifest.generation).rpartition("/")[2]:
-            archive.files.remove(f"live/{name}")
+    for generation in archive.list_file_numbers("live"):
+        if generation < manifest.generation:
+            archive.files.remove(uncompacted_generation_folder(generation))
     return next_manifest
 
 

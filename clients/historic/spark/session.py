@@ -50,7 +50,8 @@ _DEFAULT_SETTINGS: Final = {
 }
 _LOCAL_MODE_SETTINGS: Final = {
     "spark.ui.enabled": "false",
-    "spark.log.level": "ERROR",
+    # The command reports the cause of a failure. Spark would log it too, with hundreds of lines of stack.
+    "spark.log.level": "OFF",
     "spark.driver.memory": "2g",
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
