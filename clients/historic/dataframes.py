@@ -29,7 +29,7 @@ from triplewire.clients.historic.loading.loading import load_into_broker
 from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, RETENTION_RAN_WARNING, OnlineLoadSettings
 from triplewire.clients.historic.parts.parts import PartsManifest
 from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
-from triplewire.clients.historic.sources.unpacked import unpack_sources
+from triplewire.clients.historic.sources.shared_files import prepare_sources
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
@@ -39,6 +39,7 @@ from .part_files import MANIFEST_FILE, NQuadsPartFiles, PartFileManifestEntry
 from .plan import MappingPlan
 from .spark.java import set_java_home
 from .spark.session import read_setting
+from .spark.versions import check_spark_version
 
 _TERM_COLUMNS: Final = ("subject", "predicate", "object", "graph")
 # These values change how Spark parses times, and no expression can override them. Neither is a default.
@@ -103,6 +104,7 @@ def map_to_quads(
     data: DataFrame | Mapping[str, DataFrame] | None = None,
     *,
     base: str = "http://localhost/",
+    shared_folder: str | None = None,
 ) -> MappedQuads:
     """Apply a mapping, and return the quads and the rejected rows as DataFrames.
 
@@ -112,21 +114,23 @@ def map_to_quads(
         data: A DataFrame that replaces the mapping's only source, or DataFrames by the names of the sources that they
             replace. All other sources are read as the mapping describes them.
         base: The base for relative IRIs in RML.
+        shared_folder: A folder that all machines of a cluster reach, such as `s3a://lake/tmp`. Sources that must be
+            unpacked, such as XLSX, are copied into a temporary subfolder.
 
     Raises:
         MappingError: The mapping cannot be read or is invalid.
         SourceError: A source is missing or does not match the mapping.
-        HistoryError: The session has a setting with which times would be misread.
+        HistoryError: Spark is older than 4.0, or the session has a setting with which times would be misread.
     """
+    check_spark_version(spark.version)
     for key, value in _UNSUPPORTED_SETTINGS.items():
         if (read_setting(spark, key) or "").upper() == value:
             raise HistoryError(f"times can't be mapped while {key} is {value}: unset it")
     plan = mapping if isinstance(mapping, MappingPlan) else read_mapping(Path(mapping).absolute(), base)
     dataframes = _name_dataframes(plan, data)
     with ExitStack() as unpacked_files:
-        compiled = CompiledMapping(
-            spark, unpacked_files.enter_context(unpack_sources(plan, for_spark=True)), dataframes
-        )
+        prepared = unpacked_files.enter_context(prepare_sources(spark, plan, shared_folder, dataframes.keys()))
+        compiled = CompiledMapping(spark, prepared, dataframes)
         return MappedQuads(compiled, unpacked_files.pop_all())
 
 

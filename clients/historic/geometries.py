@@ -2,6 +2,8 @@
 
 These functions have no result for an invalid geometry, and a FILTER then drops the row without an error. So the import
 checks the structure and the range of the coordinates. The result is in CRS84, with the longitude first and no height.
+
+Spark sends the code of this module to its executors, so it may import only the standard library.
 """
 
 from __future__ import annotations

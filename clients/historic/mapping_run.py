@@ -23,7 +23,7 @@ from triplewire.clients.historic.parts.parts import (
     write_manifest,
     write_sorted_quad_records,
 )
-from triplewire.clients.historic.parts.quarantine import RejectedRowQuarantine
+from triplewire.clients.historic.parts.quarantine import RejectedRowQuarantine, check_quarantine
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.parts.sorting import (
     REJECTED_ROWS_OUTPUT_KIND,
@@ -31,7 +31,6 @@ from triplewire.clients.historic.parts.sorting import (
     choose_sample_fraction,
 )
 from triplewire.clients.historic.plain.preview import preview_files
-from triplewire.clients.historic.sources.sources import make_file_splits_deterministic
 from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 from .conflicts import ValueConflicts
@@ -116,9 +115,9 @@ def run_mapping(
     content = _PointContent(mapping) if isinstance(mapping, PointMapping) else _QuadContent(mapping)
     mapping = override_source_paths(content.plan, paths)
     quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
-    make_file_splits_deterministic(spark)
+    check_quarantine(spark, quarantine_path)
     omissions = OmissionCounter(mapping)
-    with map_to_quads(spark, mapping) as mapped:
+    with map_to_quads(spark, mapping, shared_folder=out) as mapped:
         compiled = mapped.compiled
         line_format = content.prepare_records(compiled)
         output = write_sorted_quad_records(

@@ -133,6 +133,12 @@ def is_local_path(directory: str) -> bool:
     return len(scheme) < 2 or scheme == "file"
 
 
+def display_path(uri: str) -> str:
+    """Format a URI for messages: a local file as a plain path, and any other URI unchanged."""
+    parts = urlsplit(uri)
+    return unquote(parts.path) if parts.scheme == "file" else uri
+
+
 def to_local_path(directory: str) -> Path:
     """Convert a plain path or a `file:` URL to a `Path`."""
     url_parts = urlsplit(directory)

@@ -11,11 +11,13 @@ from functools import reduce
 from operator import or_
 from typing import Final
 
+from pyspark import cloudpickle
 from pyspark.sql import Column
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.broker.namespaces import XSD
+from triplewire.clients.historic import geometries
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, RowRejectionReason, TimeFormat, ValueFormat
 
@@ -93,6 +95,7 @@ class CellToLexicalConverter:
             1, "geometry", F.to_json(value) if is_nested else cell_to_string(value, type_)
         )
         first_axis = value_format.first_axis
+        cloudpickle.register_pickle_by_value(geometries)  # The executors then need no Triplewire.
         convert = F.udf(lambda cell: convert_to_wkt(cell, first_axis), T.StringType(), useArrow=False)
         wkt = self.store_intermediate_column(2, f"wkt {first_axis}", convert(text))
         return LexicalFormColumns(

@@ -1,7 +1,8 @@
 """Resolves wall-clock times in the hour that repeats when daylight saving time ends.
 
 The order of the rows decides (`hour_order.py`). Only the rows near a transition are collected, with their positions
-in the file. A window function over all rows is no faster, and would leave the mapping of a whole series to one task.
+in the file, which later jobs see unchanged (`sources/positions.py`). A window function over all rows is no faster, and
+would leave the mapping of a whole series to one task.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.plan import (
     MappingPlan,
     SourceFieldReference,
     TimeFormat,
 )
-from triplewire.clients.historic.sources.files import display_path
 from triplewire.clients.historic.sources.table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -70,7 +71,7 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
         second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(rows)
     else:
         second_hour_rows = set()
-        ambiguous_rows = [row for row in rows if row.wall_time_occurs_twice]
+        ambiguous_rows = sorted((row for row in rows if row.wall_time_occurs_twice), key=lambda row: row.wall_time_us)
     notes = table.report_notes
     if ambiguous_rows:
         notes = (*notes, describe_ambiguous_rows(ambiguous_rows, display_path(ambiguous_rows[0].file_uri)))

@@ -10,12 +10,13 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from functools import reduce
-from typing import Any, Final
+from typing import Final
+from urllib.parse import quote
 
 from pyspark.sql import DataFrame, SparkSession, Window
 from pyspark.sql import functions as F
 
-from triplewire.clients.historic.sources.files import display_path, read_file_head
+from triplewire.clients.historic.sources.files import read_file_head
 from triplewire.clients.historic.sources.table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -27,16 +28,14 @@ from triplewire.clients.historic.sources.table import (
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 from .parts import MappingRunOutput
+from .quarantine_folder import MAX_REJECTED_ROW_TEXT_CHARS, describe_example_per_reason, select_quarantine_files
 from .sorting import REJECTED_ROWS_OUTPUT_KIND
 
 _REJECTED_ROW_SCHEMA: Final = (
     f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, "
     f"reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string, position int"
 )
-# The raw text is only for people to read, so a longer text is truncated.
-MAX_REJECTED_ROW_TEXT_CHARS: Final = 10_000
 _COUNTED_KEY: Final = "counted"
-_MAX_EXAMPLE_ROW_CHARS: Final = 60
 
 
 class RejectedRowQuarantine:
@@ -65,23 +64,40 @@ class RejectedRowQuarantine:
 
     def read_example_per_reason(self, path: str) -> dict[str, str]:
         """Return one example row for each rejection reason, as `file:line: problem`, from the rows saved at `path`."""
-        examples: dict[str, str] = {}
         folder = HadoopFolder(self._spark, path)
-        for name in folder.list_names(prefix="part-"):
-            for line in read_file_head(self._spark, f"{folder.uri}/{name}").splitlines():
-                row = json.loads(line)
-                for reason in row["reasons"]:
-                    examples.setdefault(
-                        reason,
-                        f"{display_path(row['file'])}:{row.get('line', '?')}: {_describe_rejection(row)}",
-                    )
-        return examples
+        return describe_example_per_reason(
+            json.loads(line)
+            for name in folder.list_names(prefix="part-")
+            for line in read_file_head(self._spark, f"{folder.uri}/{name}").splitlines()
+        )
 
     def write(self, path: str) -> None:
-        """Write the rejected rows as JSON lines, sorted by file and line, replacing the folder's content."""
+        """Write the rejected rows as JSON lines, sorted by file and line, in place of an earlier quarantine.
+
+        Raises:
+            HistoryError: The folder has other files.
+        """
         rows = self.build_rejected_rows_dataframe()
-        if rows is not None:
-            rows.coalesce(1).sortWithinPartitions(FILE_URI_COLUMN, "line").write.mode("overwrite").json(path)
+        if rows is None:
+            return
+        folder = HadoopFolder(self._spark, path)
+        for name in check_quarantine(self._spark, path):
+            folder.remove(name)
+        # Rows of tables have no line, and are sorted by their text.
+        ordered = rows.coalesce(1).sortWithinPartitions(FILE_URI_COLUMN, "line", "source", RAW_TEXT_COLUMN)
+        ordered.write.mode("append").json(path, compression="none")
+
+
+def check_quarantine(spark: SparkSession, path: str) -> list[str]:
+    """Check that a folder is missing, empty or an earlier quarantine, and return the names of that one's files.
+
+    Raises:
+        HistoryError: The folder has any other file, or cannot be read.
+    """
+    folder = HadoopFolder(spark, path)
+    return select_quarantine_files(
+        path, folder.list_names(), lambda name: read_file_head(spark, f"{folder.uri}/{quote(name)}")
+    )
 
 
 def merge_rejections(rejections: DataFrame, column: str) -> DataFrame:
@@ -100,10 +116,6 @@ def locate_rejected_rows(rows: DataFrame, tables: Sequence[SourceTable]) -> Data
     return reduce(lambda left, right: left.unionByName(right), frames).select(
         FILE_URI_COLUMN, "line", "source", "reasons", "why", raw_text
     )
-
-
-def _describe_rejection(row: dict[str, Any]) -> str:
-    return "; ".join(row["why"]) or repr(row["raw"][:_MAX_EXAMPLE_ROW_CHARS])
 
 
 def _count_rows_by_rejection_reason(rows: DataFrame) -> dict[str | None, int]:

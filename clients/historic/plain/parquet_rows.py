@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.errors import SparkRequired
-from triplewire.clients.historic.sources.parquet_files import open_parquet_file, read_portable_batches
+from triplewire.clients.historic.sources.parquet_files import ParquetSchema, open_parquet_file
 
 from .terms import TypedText, canonicalize_decimal
 from .times import format_date_time
@@ -25,7 +25,7 @@ _BATCH_ROWS: Final = 1000
 _NULL_PARTITION: Final = "__HIVE_DEFAULT_PARTITION__"
 
 
-def read_parquet_rows(path: Path) -> Iterator[tuple[dict[str, Any], float]]:
+def read_parquet_rows(path: Path, schema: ParquetSchema) -> Iterator[tuple[dict[str, Any], float]]:
     """Yield each row of a file, with the fraction of the file's rows that has then been read.
 
     Raises:
@@ -33,7 +33,7 @@ def read_parquet_rows(path: Path) -> Iterator[tuple[dict[str, Any], float]]:
     """
     with open_parquet_file(path) as file:
         total, count = file.metadata.num_rows, 0
-        for batch in read_portable_batches(file, _BATCH_ROWS):
+        for batch in schema.read_batches(file, _BATCH_ROWS):
             names = batch.schema.names
             for values in zip(*map(_convert_array, batch.columns), strict=True):
                 count += 1

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import csv
-import glob
 import gzip
 import io
 import json
@@ -28,7 +27,8 @@ from triplewire.clients.historic.sources.csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
-from triplewire.clients.historic.sources.unpacked import list_visible_files
+from triplewire.clients.historic.sources.parquet_files import ParquetSchema
+from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .evaluation import Row, select_json_values
 from .json_values import parse_json
@@ -64,13 +64,20 @@ class SourceReader:
             raise SparkRequired(f"{source.name} is not a local CSV, JSON or Parquet file")
         self._source = source
         self._expected = expected
-        self._files = _find_files(source.path)
+        self._files = list_local_files(source.path)
+        if not self._files:
+            # Spark knows more kinds of globs, and its default file system may be remote.
+            raise SparkRequired(f"{source.path}: no local file with content was found")
         self._partition_cells: dict[Path, dict[str, Any]] = {}
         if source.format == "parquet":
             self._partition_cells = read_partition_cells(to_local_path(source.path), self._files)
         elif any(file.suffix in _SUFFIXES_ONLY_FOR_SPARK for file in self._files):
             raise SparkRequired(f"{source.name} has a compression that only Spark reads")
         self._columns_by_file: dict[Path, tuple[str, ...]] = {}
+        self._parquet_schema = ParquetSchema(self._files if source.format == "parquet" else ())
+        for file, cells in self._partition_cells.items():
+            names = (*self._parquet_schema.column_names, *cells)
+            self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
         self._read_bytes = 0.0
 
@@ -78,6 +85,11 @@ class SourceReader:
     def read_fraction(self) -> float:
         """The part of the source's bytes that `read_rows` has consumed."""
         return self._read_bytes / sum(file.stat().st_size for file in self._files)
+
+    @property
+    def files_with_new_columns(self) -> list[Path]:
+        """The files that may add columns to those before them. Only Parquet tells, so otherwise this is the last."""
+        return self._parquet_schema.files_with_new_columns or self._files[-1:]
 
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
@@ -97,14 +109,14 @@ class SourceReader:
             if (missing := sorted(self._expected.names - set(names)))
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
 
-    def read_rows(self) -> Generator[SourceRow]:
-        """Yield the rows of all files, in order. The source's `nulls`, `keep` and `drop` are not applied.
+    def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
+        """Yield the rows of all files in order, or of one. The source's `nulls`, `keep` and `drop` are not applied.
 
         Raises:
             SourceError: A file cannot be read, or has none of the expected columns.
             SparkRequired: A JSON document is too large.
         """
-        for file in self._files:
+        for file in self._files if only_file is None else [only_file]:
             earlier_bytes = self._read_bytes
             try:
                 yield from self._read_parquet(file) if self._source.format == "parquet" else self._read_text(file)
@@ -126,11 +138,8 @@ class SourceReader:
         earlier_bytes, size = self._read_bytes, file.stat().st_size
         other_cells = self._partition_cells[file] | _build_file_name_cell(file)
         # As in Spark, a column that only some files have is null in the others.
-        null_cells = dict.fromkeys(name for names in self._columns_by_file.values() for name in names)
-        for number, (cells, fraction) in enumerate(read_parquet_rows(file), start=1):
-            if number == 1:
-                paths = [name for name in self._expected.names if _is_path_into(name, cells)]
-                self._columns_by_file[file] = (*cells, *self._partition_cells[file], *paths)
+        null_cells = dict.fromkeys(self._parquet_schema.column_names)
+        for number, (cells, fraction) in enumerate(read_parquet_rows(file, self._parquet_schema), start=1):
             self._read_bytes = earlier_bytes + fraction * size
             yield SourceRow(file, number, json.dumps(cells, default=str), null_cells | cells | other_cells)
 
@@ -191,25 +200,8 @@ class SourceReader:
             yield _build_json_row(file, number, json.dumps(value), value)
 
 
-def _find_files(path: str) -> list[Path]:
-    """Return the files at a path, which is a file, a folder, a glob, or alternatives in braces."""
-    files: list[Path] = []
-    for pattern in path[1:-1].split(",") if re.fullmatch(r"\{[^{}]*\}", path) else [path]:
-        local = to_local_path(pattern)
-        matches = [local] if local.exists() else map(Path, sorted(glob.glob(str(local))))  # noqa: PTH207 - absolute
-        for match in matches:
-            if match.is_dir():
-                files += list_visible_files(match)
-            elif match.stat().st_size and (match == local or not match.name.startswith("_")):
-                files.append(match)
-    if not files:
-        # Spark knows more kinds of globs, and its default file system may be remote.
-        raise SparkRequired(f"{path}: no local file with content was found")
-    return files
-
-
-def _is_path_into(name: str, cells: Row) -> bool:
-    return name.startswith(("$.", "$[")) and parse_json_path(name)[0] in cells
+def _is_path_into(name: str, columns: tuple[str, ...]) -> bool:
+    return name.startswith(("$.", "$[")) and parse_json_path(name)[0] in columns
 
 
 def _build_file_name_cell(file: Path) -> dict[str, str]:

@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -88,7 +89,8 @@ class RecordSample(CsvSample):
         """Yield the cells of all records in all files, beyond the sample."""
         if self.covers_whole_file:
             return iter(self.all_rows)
-        return (tuple(format_cell(fields.get(path)) for path in self.paths) for _, fields in _read_fields(self.source))
+        reader = SourceReader(self.source, ExpectedColumns())
+        return (tuple(format_cell(fields.get(path)) for path in self.paths) for _, fields in _read_fields(reader))
 
     def read_lines_above_data(self, path: Path) -> tuple[str, ...]:
         """Return no lines, because records have no header."""
@@ -126,13 +128,19 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
     rows: list[dict[JsonPathSteps, Any]] = []
     row_files: set[Path] = set()
     value_count = 0
-    with closing(_read_fields(source)) as all_rows:
+    reader = SourceReader(source, ExpectedColumns())
+    with closing(_read_fields(reader)) as all_rows:
         for file, fields in all_rows:
             rows.append(fields)
             row_files.add(file)
             value_count += len(fields)
             if value_count >= _MAX_SAMPLED_VALUES:
                 break
+    for file in reader.files_with_new_columns:
+        if file not in row_files:
+            with closing(_read_fields(reader, file)) as later_rows:
+                rows += [fields for _, fields in islice(later_rows, _FIRST_ROWS)]
+            row_files.add(file)
     sheet = _build_table(rows, source, records, files[0])
     # A file with a single record is one message of a sensor, so its name is not the sensor's.
     has_file_for_each_sensor = len(row_files) < len(rows)
@@ -144,8 +152,10 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
     )
 
 
-def _read_fields(source: MappingSource) -> Generator[tuple[Path, dict[JsonPathSteps, Any]]]:
-    with closing(SourceReader(source, ExpectedColumns()).read_rows()) as rows:
+def _read_fields(
+    reader: SourceReader, only_file: Path | None = None
+) -> Generator[tuple[Path, dict[JsonPathSteps, Any]]]:
+    with closing(reader.read_rows(only_file)) as rows:
         yield from ((row.file, flatten_record(row.cells)) for row in rows if row.fault is None)
 
 

@@ -22,6 +22,7 @@ from pyspark.sql import functions as F
 
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 
 from .charsets import REPLACEMENT_CHARACTER, UTF_8, decode_bytes, validate_source_charset
@@ -35,7 +36,6 @@ from .csv_layout import (
     join_preamble_cells,
 )
 from .files import (
-    display_path,
     estimate_file_sizes,
     list_files,
     read_file_heads,
@@ -43,6 +43,7 @@ from .files import (
     sample_lines,
     to_spark_reader_paths,
 )
+from .positions import select_with_positions
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -264,12 +265,7 @@ def _read_files_with_multiline_cells(
     options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
     parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(to_spark_reader_paths(files.uris))
     cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
-    frame = parsed.select(
-        cells.alias("_cells"),
-        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
-        F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
-        F.monotonically_increasing_id().alias(ROW_INDEX_COLUMN),
-    )
+    frame = select_with_positions(parsed, cells.alias("_cells"))
     corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
     frame = frame.withColumn(RAW_TEXT_COLUMN, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
     fault = _find_line_rejection_reason(source, F.col(RAW_TEXT_COLUMN), corrupt_record, len(columns))

@@ -22,7 +22,9 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.spark.failures import translate_read_errors
+from triplewire.clients.historic.spark.hadoop import open_hadoop_path
 from triplewire.clients.historic.spark.internals import (
     create_dataframe_from_lines,
     get_hadoop_configuration,
@@ -30,6 +32,7 @@ from triplewire.clients.historic.spark.internals import (
     has_jvm,
 )
 
+from .positions import select_with_positions
 from .table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 MAX_FIRST_LINE_BYTES: Final = 1 << 20
@@ -115,19 +118,7 @@ def to_spark_reader_paths(uris: list[str]) -> list[str]:
 
 def read_text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFrame:
     """Read the lines (`value`) of the files, and select `columns` and each line's location."""
-    return spark.read.text(to_spark_reader_paths(uris)).select(
-        *columns,
-        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
-        F.col("_metadata.file_block_start").alias(FILE_SPLIT_OFFSET_COLUMN),
-        F.monotonically_increasing_id().alias(ROW_INDEX_COLUMN),
-    )
-
-
-def _open_hadoop_path(spark: SparkSession, uri: str) -> tuple[Any, Any]:
-    """Return the Hadoop `FileSystem` and `Path` of a file."""
-    jvm = get_jvm(spark)
-    path = jvm.org.apache.hadoop.fs.Path(jvm.java.net.URI(uri))
-    return path.getFileSystem(get_hadoop_configuration(spark)), path
+    return select_with_positions(spark.read.text(to_spark_reader_paths(uris)), *columns)
 
 
 def read_file_head(spark: SparkSession, uri: str) -> bytes:
@@ -140,7 +131,7 @@ def read_file_head(spark: SparkSession, uri: str) -> bytes:
     buffer = jvm.java.io.ByteArrayOutputStream()
     copy = jvm.org.apache.commons.io.IOUtils.copyLarge
     try:
-        file_system, path = _open_hadoop_path(spark, uri)
+        file_system, path = open_hadoop_path(spark, uri)
         with closing(file_system.open(path)) as stream:
             codec = jvm.org.apache.hadoop.io.compress.CompressionCodecFactory(get_hadoop_configuration(spark)).getCodec(
                 path
@@ -242,19 +233,13 @@ def estimate_total_bytes(spark: SparkSession, uris: Sequence[str]) -> int:
 
 def _get_file_length(spark: SparkSession, uri: str) -> int:
     """Return the stored size of a file in bytes."""
-    file_system, path = _open_hadoop_path(spark, uri)
+    file_system, path = open_hadoop_path(spark, uri)
     return int(file_system.getFileStatus(path).getLen())
 
 
 def _is_compressed(uri: str) -> bool:
     """Return whether a file has the suffix of a compression format."""
     return uri.endswith((".gz", ".bz2", ".zst", ".lz4", ".snappy", ".deflate"))
-
-
-def display_path(uri: str) -> str:
-    """Format a URI for messages: a local file as a plain path, and any other URI unchanged."""
-    parts = urlsplit(uri)
-    return unquote(parts.path) if parts.scheme == "file" else uri
 
 
 def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, charset: str) -> DataFrame | None:
@@ -299,7 +284,7 @@ def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], le
     buffer = jvm.java.io.ByteArrayOutputStream()
     ends = [0]
     for uri, start in ranges:
-        file_system, path = _open_hadoop_path(spark, uri)
+        file_system, path = open_hadoop_path(spark, uri)
         with closing(file_system.open(path)) as stream:
             stream.seek(max(0, start - 1))
             copy(stream, buffer, 0, length + 1 + _EXTRA_BYTES_TO_FINISH_LINE)

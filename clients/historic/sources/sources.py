@@ -10,7 +10,6 @@ from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
 from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.spark.failures import translate_read_errors
 
@@ -19,6 +18,7 @@ from .csv_layout import ExpectedColumns
 from .files import estimate_total_bytes
 from .items import read_events_table
 from .json_files import read_json_lines_table, read_json_table
+from .positions import select_with_positions
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -34,29 +34,26 @@ _ASSUMED_DATAFRAME_BYTES: Final = 1 << 30
 
 
 def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> SourceTable:
-    """Read Parquet or ORC files. The line number of a row is its number within its file.
+    """Read Parquet or ORC files with the union of their columns. A row's line number is its number within its file.
 
     Raises:
         SourceError: There are no files, or they have another format.
     """
     with translate_read_errors(f"{source.path} can't be read as {source.format}"):
-        loaded = spark.read.format(source.format).load(source.path)
+        loaded = spark.read.format(source.format).load(source.path, mergeSchema=True)
         files = loaded.inputFiles()
     if not files or not loaded.columns:
         raise SourceError(f"{source.path}: no files were found")
-    row = _build_row(loaded)
+    row = _build_row(loaded).alias(PARSED_ROW_COLUMN)
     if source.format == "parquet":
-        index = F.col("_metadata.row_index")
-        block = F.lit(0).cast("bigint")
+        frame = loaded.select(
+            row,
+            F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
+            F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
+            F.col("_metadata.row_index").alias(ROW_INDEX_COLUMN),
+        )
     else:
-        index = F.monotonically_increasing_id()
-        block = F.col("_metadata.file_block_start")
-    frame = loaded.select(
-        row.alias(PARSED_ROW_COLUMN),
-        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
-        block.alias(FILE_SPLIT_OFFSET_COLUMN),
-        index.alias(ROW_INDEX_COLUMN),
-    )
+        frame = select_with_positions(loaded, row)
     rows = frame.withColumns(
         {RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN), PARSE_ERROR_COLUMN: F.lit(None).cast("string")}
     )
@@ -146,6 +143,9 @@ def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTabl
     Raises:
         JournalReadError: There is no journal.
     """
+    # Imported here, because no other source needs the journal's readers.
+    from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
+
     register_spark_data_sources(spark)
     changes = spark.read.format(JOURNAL_SPARK_FORMAT_NAME).option("data", source.path).load()
     row = F.struct("*")
@@ -185,10 +185,3 @@ def open_source_table(
     if source.uses_spark_reader:
         return read_spark_source_table(spark, source)
     return read_csv_table(spark, source, expected) if reader is None else reader(spark, source)
-
-
-def make_file_splits_deterministic(spark: SparkSession) -> None:
-    """Make Spark split files at the same offsets on every read, even if the number of executors changes."""
-    setting = "spark.sql.files.minPartitionNum"
-    if spark.conf.get(setting, None) is None:
-        spark.conf.set(setting, str(spark.sparkContext.defaultParallelism))

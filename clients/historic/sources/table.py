@@ -37,8 +37,8 @@ class SourceTable:
 
     - `row`: a struct, or a JSON value (variant).
     - `file`, `block` and `place`: the file's URI, the byte offset of Spark's split, and a consecutive index
-      within the split. `quarantine.add_line_numbers` converts them to line numbers for the few rows that need
-      one.
+      within the split (`positions.py`). They sort the rows as the files do. `quarantine.add_line_numbers` converts
+      them to line numbers for the few rows that need one.
     - `raw`: the row's text.
     - `fault`: the reason why the text is not a valid row, or null.
 

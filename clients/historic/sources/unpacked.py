@@ -1,8 +1,8 @@
 """Unpacks sources that Spark cannot read directly.
 
-These are spreadsheets, zip files, gzip files with an uppercase suffix, and Parquet files that are gzipped or have times
-in nanoseconds. The files are unpacked into a temporary folder that exists for the duration of the run. If a mapping
-reads the column `$title`, the tables of each CSV file are joined there too (`stacked_tables.py`).
+These are spreadsheets, zip files, gzip files with an uppercase suffix, and Parquet files that are gzipped or whose
+types must be converted. The files are unpacked into a temporary folder that exists for the duration of the run. If a
+mapping reads the column `$title`, the tables of each CSV file are joined there too (`stacked_tables.py`).
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import glob
 import gzip
 import os
+import re
 import shutil
 import tempfile
 import zlib
@@ -25,7 +26,7 @@ from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
 
 from .csv_layout import ExpectedColumns, find_columns_used_by_mapping
-from .parquet_files import is_parquet_file, needs_rewriting_for_spark, rewrite_for_spark
+from .parquet_files import ParquetSchema, is_parquet_file
 from .spreadsheets import write_sheet_as_csv
 from .stacked_tables import join_tables
 
@@ -50,34 +51,43 @@ def unpack_sources(mapping: MappingPlan, *, for_spark: bool = False) -> Iterator
         def unpack(source: MappingSource) -> MappingSource:
             expected = find_columns_used_by_mapping(mapping, source.name)
             has_titles = source.format == "csv" and TITLE_FIELD in expected.names
-            if has_titles and (source.uses_spark_reader or not is_local_path(source.path)):
-                raise SourceError(f"{source.name}: {TITLE_FIELD} needs local files, and a source without `options`")
+            if has_titles and source.uses_spark_reader:
+                raise SourceError(f"{source.name}: {TITLE_FIELD} needs a source without `options`")
             if not is_local_path(source.path):
                 return source
             path = to_local_path(source.path)
-            if _needs_unpacking(path):
+            if has_packed_suffix(path.name) and path.is_file():
                 source = _unpack_source(source, path, create_folder() / path.name)
             if source.format == "parquet" and not source.uses_spark_reader:
                 source = _convert_parquet_files(source, create_folder, _is_gzipped_parquet, _gunzip)
                 if for_spark:
-                    source = _convert_parquet_files(source, create_folder, needs_rewriting_for_spark, rewrite_for_spark)
+                    schema = ParquetSchema(filter(is_parquet_file, list_local_files(source.path)))
+                    source = _convert_parquet_files(source, create_folder, schema.needs_rewriting, schema.rewrite)
             return _join_source_tables(source, expected, create_folder()) if has_titles else source
 
         yield replace(mapping, sources=tuple(map(unpack, mapping.sources)))
 
 
 def _join_source_tables(source: MappingSource, expected: ExpectedColumns, folder: Path) -> MappingSource:
-    files = [file for file in _list_matching_files(to_local_path(source.path)) if file.stat().st_size]
+    files = list_local_files(source.path)
     if not files:
         raise SourceError(f"{source.path}: no local file with content was found")
     join_tables(files, source, expected, folder)
     return replace(source, path=str(folder), encoding="UTF-8")
 
 
-def _list_matching_files(path: Path) -> list[Path]:
-    """Return the files at a path, which is a file, a folder or a glob."""
-    matches = [path] if path.exists() else map(Path, sorted(glob.glob(str(path))))  # noqa: PTH207 - absolute
-    return [file for match in matches for file in (list_visible_files(match) if match.is_dir() else [match])]
+def list_local_files(path: str) -> list[Path]:
+    """Return the non-empty files at a path, which is a file, a folder, a glob, or alternatives in braces."""
+    files: list[Path] = []
+    for pattern in path[1:-1].split(",") if re.fullmatch(r"\{[^{}]*\}", path) else [path]:
+        local = to_local_path(pattern)
+        matches = [local] if local.exists() else map(Path, sorted(glob.glob(str(local))))  # noqa: PTH207 - absolute
+        for match in matches:
+            if match.is_dir():
+                files += list_visible_files(match)
+            elif match.stat().st_size and (match == local or not match.name.startswith("_")):
+                files.append(match)
+    return files
 
 
 def _convert_parquet_files(
@@ -88,7 +98,7 @@ def _convert_parquet_files(
 ) -> MappingSource:
     """Return a source that reads a converted copy of the files, in the same subfolders, if any file needs that."""
     path = to_local_path(source.path)
-    files = _list_matching_files(path)
+    files = list_local_files(source.path)
     converted_files = set(filter(needs_conversion, files))
     if not converted_files:
         return source
@@ -130,12 +140,9 @@ def list_visible_files(folder: Path) -> list[Path]:
     ]
 
 
-def _needs_unpacking(path: Path) -> bool:
-    """Return whether a file is packed in a way that Spark cannot read.
-
-    Spark itself handles the lowercase suffix .gz.
-    """
-    return path.suffix.lower() in _COMPRESSED_FILE_SUFFIXES and path.suffix != ".gz" and path.is_file()
+def has_packed_suffix(path: str) -> bool:
+    """Return whether a file is packed in a way that Spark cannot read. Spark itself handles a lowercase .gz."""
+    return path.lower().endswith(_COMPRESSED_FILE_SUFFIXES) and not path.endswith(".gz")
 
 
 def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSource:

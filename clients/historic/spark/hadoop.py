@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from pathlib import Path
 from typing import Any
 
 from py4j.protocol import Py4JJavaError
@@ -13,6 +14,19 @@ from triplewire.clients.historic.errors import HistoryError
 
 from .failures import describe_spark_failure
 from .internals import get_hadoop_configuration, get_jvm
+
+
+def open_hadoop_path(spark: SparkSession, uri: str) -> tuple[Any, Any]:
+    """Return the Hadoop `FileSystem` and `Path` of a file."""
+    jvm = get_jvm(spark)
+    path = jvm.org.apache.hadoop.fs.Path(jvm.java.net.URI(uri))
+    return path.getFileSystem(get_hadoop_configuration(spark)), path
+
+
+def download_file(spark: SparkSession, uri: str, target: Path) -> None:
+    """Copy a file to this machine, without Hadoop's checksum file. Raises `Py4JJavaError`."""
+    file_system, path = open_hadoop_path(spark, uri)
+    file_system.copyToLocalFile(False, path, open_hadoop_path(spark, target.as_uri())[1], True)
 
 
 class HadoopFolder:
@@ -61,6 +75,12 @@ class HadoopFolder:
             self._file_system.delete(self._child_path(name), False)
             if not self._file_system.rename(temporary_path, self._child_path(name)):
                 raise HistoryError(f"{self.path}/{name} can't be written: renaming the temporary file failed")
+
+    def upload(self, local_folder: Path, name: str) -> None:
+        """Copy a local folder with its content to a new subfolder."""
+        with self._translate_java_errors("written"):
+            source = self._jvm.org.apache.hadoop.fs.Path(self._jvm.java.net.URI(local_folder.as_uri()))
+            self._file_system.copyFromLocalFile(False, False, source, self._child_path(name))
 
     def path_of(self, name: str) -> str:
         """Return the path of a file or subfolder, in the form that Spark takes."""

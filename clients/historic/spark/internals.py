@@ -55,6 +55,14 @@ def create_dataframe_from_lines(spark: SparkSession, lines: list[str]) -> DataFr
     return DataFrame(dataset.toDF(), spark)
 
 
+def pin_partitions(frame: DataFrame) -> DataFrame:
+    """Plan a frame now, and return a frame whose queries all read these partitions. No data is read or cached."""
+    spark = frame.sparkSession
+    dataset: Any = frame._jdf
+    rows = dataset.queryExecution().toRdd()
+    return DataFrame(spark._jsparkSession.internalCreateDataFrame(rows, dataset.schema(), False), spark)
+
+
 def cache_java_function_lookups(spark: SparkSession) -> None:
     """Cache the Java methods behind `pyspark.sql.functions`.
 

@@ -8,7 +8,12 @@ import pytest
 
 from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
 from triplewire.clients.historic.parts.parts import PartFileSettings, write_sorted_quad_records
-from triplewire.clients.historic.parts.quarantine import MAX_REJECTED_ROW_TEXT_CHARS, RejectedRowQuarantine
+from triplewire.clients.historic.parts.quarantine import RejectedRowQuarantine
+from triplewire.clients.historic.parts.quarantine_folder import (
+    MAX_REJECTED_ROW_TEXT_CHARS,
+    check_local_quarantine,
+    write_local_quarantine,
+)
 from triplewire.clients.historic.plan import (
     MappingPlan,
     MappingSource,
@@ -61,10 +66,11 @@ def test_rejections_are_counted_by_reason_and_repeated_header_is_ignored(found):
 
 def test_rejected_rows_are_written_sorted_with_line_numbers_and_truncated_text(found):
     quarantine, folder = found
-    (folder / "rejected").mkdir()
-    (folder / "rejected" / "old.json").write_text("old")
+    earlier_row = {"file": "a", "line": 1, "source": "a", "reasons": ["bad line"], "why": [], "raw": ""}
+    write_local_quarantine(folder / "rejected", [earlier_row])
     quarantine.write(str(folder / "rejected"))
     (file,) = (folder / "rejected").glob("*.json")
+    assert check_local_quarantine(folder / "rejected") == [file.name]
     rows = [json.loads(line) for line in file.read_text().splitlines()]
     assert [
         (row["file"].rpartition("/")[2], row["line"], row["source"], row["reasons"], row["raw"][:9]) for row in rows
