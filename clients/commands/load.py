@@ -13,8 +13,6 @@ from typing import TypeAlias
 
 import click
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple
-from rich.console import Console
-from rich.progress import Progress
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Term
@@ -35,6 +33,7 @@ from triplewire.clients.sparql import SparqlClient
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option, warn_of_expired_times
 from .dump_files import may_be_dump, read_asserted_quads
 from .help import SectionedCommand, format_examples
+from .literal_warnings import find_literal_warnings
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
 _TABLE_EXTENSIONS = (".csv", ".tsv", ".xlsx", ".xlsm", ".parquet", ".orc")
@@ -94,7 +93,7 @@ def load(  # noqa: PLR0917 - one for each option
 
     --data is much faster, and loads each file completely or not at all. For CSV, plain JSON and other data that
     is not RDF, use `triplewire import`: such a file is an error here. A file with only prefixes or comments gets a
-    warning.
+    warning, and so do decimals that are too long to compare, and datatypes that the store changes, such as xsd:int.
     """
     formats = {file: choose_rdf_format(file, format_) for file in files}
     with _progress_bar(files) as advance:
@@ -106,6 +105,8 @@ def load(  # noqa: PLR0917 - one for each option
             authorization = access.create_token_source(EndpointUrls.from_url(url))
             with SparqlClient(url, settings=settings, authorization=authorization) as client:
                 _load_into_broker(formats, client, graph, batch_bytes, advance)
+    for warning in find_literal_warnings(formats):
+        print(f"warning: {warning}", file=sys.stderr)
 
 
 def _load_into_broker(
@@ -194,6 +195,9 @@ def _progress_bar(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
     if not sys.stderr.isatty():
         yield lambda _: None
         return
+    from rich.console import Console
+    from rich.progress import Progress
+
     with Progress(console=Console(stderr=True)) as progress:
         task = progress.add_task("loading", total=sum(file.stat().st_size for file in files))
         yield lambda size: progress.advance(task, size)
