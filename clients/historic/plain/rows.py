@@ -28,6 +28,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     join_preamble_cells,
 )
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema
+from triplewire.clients.historic.sources.saved_pages import describe_missing_pages, has_next_page
 from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .evaluation import Row, select_json_values
@@ -79,6 +80,7 @@ class SourceReader:
             names = (*self._parquet_schema.column_names, *cells)
             self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
+        self._files_with_next_page: set[Path] = set()
         self._read_bytes = 0.0
 
     @property
@@ -94,6 +96,8 @@ class SourceReader:
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
+        A further note says if the files are pages of a longer list.
+
         Raises:
             SourceError: All files lack a mapped column.
         """
@@ -103,11 +107,14 @@ class SourceReader:
             raise SourceError(
                 f"{self._source.name}: there is no column {absent[0]!r}; the columns are {', '.join(columns)[:300]}"
             )
-        return [
+        notes = [
             f"{file}: no column {', '.join(missing)}"
             for file, names in self._columns_by_file.items()
             if (missing := sorted(self._expected.names - set(names)))
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
+        if self._files_with_next_page.issuperset(self._files):
+            notes.append(describe_missing_pages(str(self._files[-1])))
+        return notes
 
     def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
         """Yield the rows of all files in order, or of one. The source's `nulls`, `keep` and `drop` are not applied.
@@ -191,6 +198,8 @@ class SourceReader:
         document, fault = _parse_json(content, iterator)
         if fault is not None:
             yield SourceRow(file, 1, _replace_undecodable(content[:1000]), {}, fault)
+        elif has_next_page(content):
+            self._files_with_next_page.add(file)
         values = select_json_values(document, iterator)
         if fault is None and not values:
             self._files_without_rows.append(file)

@@ -17,7 +17,8 @@ from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import parse_json_path
 
 from .charsets import UTF_8, decode_bytes, validate_source_charset
-from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
+from .files import display_path, estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
+from .saved_pages import describe_missing_pages, has_next_page
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -37,6 +38,7 @@ from .table import (
 
 _BOM: Final = "\ufeff"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
+_MAX_SAVED_PAGES_BYTES: Final = 32 << 20  # the driver reads them once more
 
 
 def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceTable:
@@ -135,11 +137,16 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
         .alias(RAW_TEXT_COLUMN),
         PARSE_ERROR_COLUMN,
     )
+    size = estimate_total_bytes(spark, files)
+    lacks_pages = size <= _MAX_SAVED_PAGES_BYTES and all(
+        has_next_page(content) for (content,) in documents.select(F.make_valid_utf8("value")).collect()
+    )
     return SourceTable(
         source,
         rows,
         rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
-        estimated_bytes=estimate_total_bytes(spark, files),
+        estimated_bytes=size,
+        report_notes=(describe_missing_pages(display_path(files[-1])),) if lacks_pages else (),
     )
 
 
