@@ -1,9 +1,9 @@
 """Tells apart the two equal hours at the end of daylight saving time, by the order of a message's elements.
 
 The settings do not say which variables identify a sensor, and two sensors that both report 02:00 mean the same moment.
-So the order decides only among elements that are clearly one *series*: they have a repeated time twice, they reach
-beyond the repeated hour, and their times can be read as strictly rising or falling. A series is the whole message, or
-else the elements that agree in their texts, or else those that also agree in their integers.
+So the order decides only among elements that are clearly one *series*: they have a repeated time twice, at least two
+times outside the repeated hour, and times that can be read as strictly rising or falling. A series is the whole
+message, or else the elements that agree in their texts, or else those that also agree in their integers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def resolve_repeated_hour(rows: Sequence[dict[str, object]]) -> None:
 
 def _resolve_series(series: list[dict[str, object]], time_name: str) -> None:
     repeated_times = [time for row in series if isinstance(time := row[time_name], RepeatedLocalTime)]
-    if not len(set(repeated_times)) < len(repeated_times) < len(series):
+    if not len(set(repeated_times)) < len(repeated_times) < len(series) - 1:
         return
     for rows in series, series[::-1]:
         if times := _choose_rising_times([row[time_name] for row in rows]):

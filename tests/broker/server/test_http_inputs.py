@@ -166,3 +166,13 @@ def test_takeover_neither_loses_nor_repeats_documents_and_posts(kafka, feed, sec
         assert fetch_readings(second) == [1, 2, 3, 4, 5]
     finally:
         cluster.stop()
+
+
+def test_post_over_the_size_limit_is_counted_and_not_stored(reloadable):
+    broker = reloadable(inputs={"p": build_post_settings()})
+    body = gzip.compress(b'{"readings":[%b{}]}' % (b'{"n":21.5},' * 5_000_000), compresslevel=1)
+    response = httpx.post(f"{broker.http}/inputs/p", content=body, headers={"Content-Encoding": "gzip"}, timeout=90)
+    assert response.status_code == 413
+    health = broker.health()["inputs"]["of"]["p"]
+    assert (health["refused"], health["set_aside"]) == (1, 0)
+    assert "inputs.p.document_bytes" in health["last_refusal"]
