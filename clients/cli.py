@@ -6,8 +6,10 @@ Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usag
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -116,7 +118,20 @@ def main() -> None:
         # Only Python's UTF-8 mode also covers arguments, file names and child processes, and it is set at startup.
         arguments = [sys.executable, "-X", "utf8", *sys.orig_argv[1:]]
         os.execve(sys.executable, arguments, os.environ | {"PYTHONUTF8": "1"})  # noqa: S606 - this same program
+    if len(sys.argv) > 1:
+        _preload_command(sys.argv[1])
     sys.exit(run(sys.argv[1:]))
+
+
+def _preload_command(name: str) -> None:
+    """Import a command's modules as cheaply as possible, because that is most of the work of a short command."""
+    # httpx would import its own command line, with rich and pygments. It does without if that import fails.
+    sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None blocks an import
+    gc.disable()
+    with suppress(ImportError):  # `run` reports it
+        cli.get_command(click.Context(cli), name)
+    gc.freeze()  # modules are never garbage, so no collection needs to visit them, including those at the exit
+    gc.enable()
 
 
 def run(arguments: list[str]) -> int:
