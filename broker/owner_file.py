@@ -44,10 +44,15 @@ class OwnerFile:
     @contextmanager
     def publish(self, directory: Path) -> Iterator[None]:
         """Keep the file in `directory` while the block runs."""
-        from .runtime.files import write_atomically  # needs fcntl, which clients on Windows lack
+        from .runtime.files import set_aside, write_atomically  # needs fcntl, which clients on Windows lack
 
         path = directory / OWNER_FILE_NAME
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if path.exists():
+            try:
+                self.read(directory)
+            except ConfigError:  # It is damaged, or a file of the user with the same name.
+                set_aside(path)
         write_atomically(path, json.dumps(asdict(self)).encode(), private=True, sync=False)
         try:
             yield

@@ -16,7 +16,6 @@ from __future__ import annotations
 import gc
 import logging
 import os
-import shutil
 import time
 from pathlib import Path
 
@@ -31,6 +30,7 @@ from triplewire.broker.runtime.file_guard import describe_file_loss
 from . import store_files
 from .current_store import OxigraphStoreHolder
 from .delta_writer import write_delta
+from .own_files import remove_store
 from .quad_count import QuadCount, write_quad_count
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -176,7 +176,7 @@ class DiskStoreManager:
         gc.collect()  # the files close when the last reference goes
         try:
             store_files.remove_journal_position_file(self._directory)
-            shutil.rmtree(path, ignore_errors=True)
+            remove_store(path)
             store = store_files.open_store(path)
             # The record of a write in progress is not committed, and its writer applies it afterwards.
             recover(self._directory, store, self._journal.committed_sequence_number)

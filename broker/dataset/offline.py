@@ -11,7 +11,6 @@ inferred triples. That start also corrects or removes any other derived graph th
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import islice
@@ -31,6 +30,7 @@ from triplewire.broker.wire.dumps import build_marker
 from .delta_writer import write_delta
 from .epochs import forget_epochs
 from .opening import open_dataset
+from .own_files import remove_store
 
 JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
@@ -122,11 +122,11 @@ class OfflineRdfLoader:
             yield pyoxigraph.Store()
             return
         path = self._directory / "loading"
-        shutil.rmtree(path, ignore_errors=True)
+        remove_store(path)
         try:
             yield pyoxigraph.Store(str(path))
         finally:
-            shutil.rmtree(path, ignore_errors=True)
+            remove_store(path)
 
     def __enter__(self) -> Self:
         return self

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import shutil
 import time
 from pathlib import Path
 
@@ -30,6 +29,7 @@ from .churn import DeletedQuadTracker
 from .copying import copy_store
 from .dataset import Dataset
 from .epochs import JournalEpochHistory, read_sequence_at_last_opening
+from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
 from .persistence import PersistentStorage
 from .quad_count import find_quad_count
 from .shared_journal_queue import SharedJournalQueue
@@ -58,10 +58,11 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: Dele
         return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), deletion_clock=clock)
     directory = Path(config.data)
     check_is_not_incomplete_backup(directory)
+    check_no_foreign_files(directory)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
     try:
-        _remove_leftover_temp_files(directory)
+        remove_temporary_files(directory)
         _resume_clock(clock, directory, journal)
         is_on_disk = config.engine == "disk"
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
@@ -130,20 +131,6 @@ def _is_disk_store_within_journal(directory: Path, journal: Journal) -> bool:
         and position.sequence <= journal.last_sequence_number
         and _has_journal_records_or_snapshots(directory, journal)
     )
-
-
-def _remove_leftover_temp_files(directory: Path) -> None:
-    """Delete the temporary files of a process that was killed. The caller has locked the directory."""
-    for leftover in (
-        *directory.glob("*.draft"),
-        *directory.glob("*/*.draft"),
-        directory / "loading",
-        directory / "readers",
-    ):
-        if leftover.is_dir():
-            shutil.rmtree(leftover, ignore_errors=True)
-        else:
-            leftover.unlink(missing_ok=True)
 
 
 def _has_journal_records_or_snapshots(directory: Path, journal: Journal) -> bool:
@@ -216,7 +203,7 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
 def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxigraph.Store:
     log.info("store at %s does not match the journal; rebuilding it", path)
     remove_journal_position_file(directory)
-    shutil.rmtree(path, ignore_errors=True)
+    remove_store(path)
     store = open_store(path)
     recovery = recover(directory, store)
     store.optimize()

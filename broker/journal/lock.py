@@ -76,8 +76,11 @@ class DirectoryLock:
                 if path in self._descriptors:
                     os.close(self._descriptors[path])
                 self._descriptors[path] = descriptor
-            os.ftruncate(self._descriptors[self._path], 0)
-            os.pwrite(self._descriptors[self._path], f"{self._owner_pid}\n".encode(), 0)
+            descriptor = self._descriptors[self._path]
+            # A file with other content is the user's. It serves as a lock all the same.
+            if not os.pread(descriptor, 4096, 0).strip(b"\0\n").strip(b"0123456789"):
+                os.ftruncate(descriptor, 0)
+                os.pwrite(descriptor, f"{self._owner_pid}\n".encode(), 0)
         except OSError as error:
             raise StoreError(f"{self._directory} is not writable: {error.strerror}") from error
 

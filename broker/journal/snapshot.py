@@ -22,6 +22,7 @@ from triplewire.broker.errors import JournalDamaged
 from .quad_lines import OXIGRAPH_VERSION, normalize_nquads
 
 SNAPSHOTS_FOLDER = "snapshots"
+SNAPSHOT_DRAFT_GLOB = 20 * "[0-9]" + ".draft"
 MANIFEST_NAME = "manifest.json"
 _FORMAT_VERSION = 1
 _SNAPSHOT_NAME_PATTERN = re.compile(r"\d{20}")

@@ -22,6 +22,7 @@ from .quad_lines import format_graph_name
 from .snapshot import (
     GZIP_WBITS,
     MANIFEST_NAME,
+    SNAPSHOT_DRAFT_GLOB,
     SNAPSHOTS_FOLDER,
     Snapshot,
     SnapshotManifest,
@@ -88,7 +89,7 @@ def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int
     path = folder / f"{sequence:020}.draft"
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        for stale_draft in folder.glob("*.draft"):
+        for stale_draft in folder.glob(SNAPSHOT_DRAFT_GLOB):
             shutil.rmtree(stale_draft)
         path.mkdir()
         graphs = tuple(sorted(format_graph_name(graph) for graph in store.named_graphs()))

@@ -1,0 +1,51 @@
+"""Tests that a broker leaves the user's files in its data directory alone."""
+
+from __future__ import annotations
+
+import pyoxigraph
+import pytest
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.own_files import remove_store
+from triplewire.broker.errors import StoreError
+from triplewire.broker.owner_file import OwnerFile
+
+
+def write_files(directory, *names):
+    for name in names:
+        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).write_text("mine")
+
+
+@pytest.mark.parametrize("engine", ["memory", "disk"])
+def test_files_with_names_like_temporary_ones_survive_two_starts(tmp_path, engine):
+    names = ("thesis.draft", "mail/a.draft", "snapshots/a.draft", "readers/csv.py", "loading/plan.txt", "lock")
+    write_files(tmp_path, *names)
+    for _ in range(2):
+        open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig()).close()
+    assert {(tmp_path / name).read_text() for name in names} == {"mine"}
+
+
+@pytest.mark.parametrize("name", ["store.json", "count.json", "store/cart.js"])
+def test_new_directory_with_a_name_that_the_broker_needs_is_refused_each_time(tmp_path, name):
+    write_files(tmp_path, name)
+    for _ in range(2):
+        with pytest.raises(StoreError, match=name):
+            open_dataset(StoreConfig(data=str(tmp_path)), JournalConfig())
+    assert (tmp_path / name).read_text() == "mine"
+
+
+def test_removing_a_store_removes_all_its_files_and_no_other(tmp_path):
+    for _ in range(2):
+        pyoxigraph.Store(str(tmp_path)).bulk_load("<urn:a> <urn:b> <urn:c> .", pyoxigraph.RdfFormat.N_TRIPLES)
+    write_files(tmp_path, "notes.log")
+    remove_store(tmp_path)
+    assert [path.name for path in tmp_path.iterdir()] == ["notes.log"]
+
+
+def test_other_file_named_like_the_owners_is_set_aside(tmp_path):
+    write_files(tmp_path, "owner.json")
+    with OwnerFile("http://localhost", "key").publish(tmp_path):
+        assert OwnerFile.read(tmp_path).key == "key"
+    assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]
