@@ -5,12 +5,14 @@ from __future__ import annotations
 import sys
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Any
 
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import draft_register
@@ -28,6 +30,17 @@ from .preview import print_mapping_preview, print_warning
 from .progress import progress_bar
 
 _ROWS_PER_PROGRESS_UPDATE = 1000
+
+
+class _LocalSample(click.Path):
+    """The path of a file to draft from. A URL gets advice, because its file may well exist."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if "://" in str(value) and not is_local_path(value):
+            self.fail(
+                f"a draft reads local files: download a sample, draft from it, and then import {value}", param, ctx
+            )
+        return super().convert(to_local_path(str(value)), param, ctx)
 
 
 @click.command(
@@ -64,7 +77,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
     help="Whether the rows are readings with times, or things such as stations.  [detected]",
 )
 @spark_options
-@click.argument("file", type=click.Path(exists=True, path_type=Path))
+@click.argument("file", type=_LocalSample(exists=True, path_type=Path))
 def draft(file: Path, out: Path | None, kind: DraftKind | None, spark: SparkOptions) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Final
 from zoneinfo import available_timezones
 
@@ -18,6 +18,7 @@ from triplewire.clients.historic.execution.time_patterns import (
 
 from .corrections import DraftCorrections
 from .date_order import DateOrder, settle_date_order
+from .id_columns import is_id_header, is_sensor_or_place_header, split_header
 from .sheet import CsvSample
 from .stated_offsets import OFFSET_NAME_REGEX, find_stated_offsets, parse_offset
 
@@ -73,7 +74,7 @@ _ZONE_BY_ABBREVIATION: Final = {
 }
 _KNOWN_ZONE_ABBREVIATION_REGEX: Final = re.compile(rf"(?:^|[(\[])({'|'.join(_ZONE_BY_ABBREVIATION)})(?:$|[)\]])")
 _TIME_ZONE_HEADER_REGEX: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
-_HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
+_HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora|godzina|hodina|timme|tunti)")
 _TIME_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:(?:utc|lst)[ _])?(?:time|zeit|uhrzeit|tijd|tid|klo|hhmm|heure|hora|ora)(?: utc)?"
 )
@@ -137,6 +138,7 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
         for index, cells in enumerate(columns)
         if index not in timestamps and (clock_format := _detect_time_of_day_format(names[index], cells))
     }
+    clocks = clocks or {index + 1: "H" for index in dates if _is_followed_by_hours(sheet, index)}
 
     def rank(index: int) -> tuple[bool, bool, bool]:
         has_zone = index in timestamps and timestamps[index].values_include_time_zone
@@ -233,6 +235,27 @@ def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
         return "HHmm" if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled)) else ""
     may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name) or is_unnamed
     return "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
+
+
+def _is_followed_by_hours(sheet: CsvSample, date_index: int) -> bool:
+    """Return whether the column after a date is named like it (`obs_date`, `obs_hour`), or counts through each day."""
+    if date_index + 1 == len(sheet.column_names):
+        return False
+    date_name, name = sheet.column_names[date_index : date_index + 2]
+    cells = list(filter(None, sheet.column_cells(date_index + 1)))
+    if not cells or not all(len(cell) <= 2 and cell.isdecimal() and int(cell) <= 24 for cell in cells):
+        return False
+    own_words = set(split_header(name).split()) - set(split_header(date_name).split())
+    if _HOUR_HEADER_REGEX.fullmatch(" ".join(own_words)):
+        return True
+    hours = [int(cell) for cell, _ in groupby(cells)]
+    return (
+        not is_id_header(name)
+        and not is_sensor_or_place_header(name)
+        and len(set(hours)) == 24
+        and 2 * len(set(sheet.column_cells(date_index))) < len(hours)
+        and _are_times_evenly_spaced([f"{hour:02}00" for hour in hours])
+    )
 
 
 def _are_times_evenly_spaced(clocks: Sequence[str]) -> bool:

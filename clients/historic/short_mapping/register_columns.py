@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -13,30 +13,17 @@ from triplewire.clients.historic.sources.missing import parse_finite_number
 from .corrections import ColumnRole, DraftCorrections
 from .descriptions import BOOLEAN_BY_TEXT
 from .drafted_times import list_time_candidates
-from .roles import find_unit_suffix, is_missing_value_marker, is_sensor_or_place_header
+from .id_columns import LABEL_HEADER_REGEX, find_id_columns, is_id_header, split_header
+from .roles import find_unit_suffix, is_missing_value_marker
 from .sheet import NUMBER_REGEX, CsvSample
 
 SINGLE_ROLES: Final = ("label", "latitude", "longitude", "altitude", "geometry")
 """The roles that at most one column can have."""
 NUMERIC_ROLES: Final = ("integer", "decimal", "double")
-ID_WORD_PATTERN: Final = r"(?:id|uu?id|identifier|identifiant|code|key|ref|no|nr|num|number|nummer|serial|eui|mac)"
-SENSOR_WORD_PATTERN: Final = r"(?:station|sensor|device|meter|site|entity|logger|probe|node)"
 
-# These expressions match the words of a header. The IDs are in the order of preference.
-_ID_HEADER_REGEXES: Final = tuple(
-    map(
-        re.compile,
-        (
-            rf"{SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}",
-            "id",
-            rf"(?:.* )?{ID_WORD_PATTERN}|id .*|.*stations?(?:id|nummer)|(?:object|f|g|dev)(?:id|eui)",
-        ),
-    )
-)
+# These expressions match the words of a header.
 _CODE_HEADER_REGEX: Final = re.compile(r"(?:.* )?(?:zip|plz|post(?:al)?code|phone|tel|fax|version|address)|code .*")
-_LABEL_HEADER_REGEXES: Final = tuple(
-    map(re.compile, (r"name|label|title|nom|nombre|naam|navn|namn|bezeichnung", r".*name|(?:name|nom) .*"))
-)
+_LABEL_HEADER_REGEXES: Final = (LABEL_HEADER_REGEX, re.compile(r".*name|(?:name|nom) .*"))
 _HEADER_REGEX_BY_COORDINATE: Final[dict[ColumnRole, re.Pattern[str]]] = {
     "latitude": re.compile(r"(?:.* )?(?:lat|latitude?|breite?ngrad|geo ?breite)(?: (?:deg\w*|dd|wgs ?84|n))?"),
     "longitude": re.compile(
@@ -63,7 +50,7 @@ _NUMERIC_CODE_REGEX: Final = re.compile(r"0[0-9]+|\+?[0-9]{13,}|\+[0-9]{8,}")
 # A spreadsheet writes a date as midnight.
 _CLOCK_REGEX: Final = re.compile(r"^[0-9]{10}|[ T](?!00:00(?::00)?$)[0-9]{1,2}[:.][0-9]")
 _SERIAL_DATE_REGEX: Final = re.compile(r"[2-5][0-9]{4}")
-_MIN_DISTINCT_FRACTION: Final = 0.9
+_YEAR_REGEX: Final = re.compile(r"(?:1[789]|20)[0-9]{2}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,29 +74,13 @@ class RegisterColumn:
 
 
 def _split_headers(table: CsvSample) -> list[str]:
-    """Return the words of each column's name in lowercase, such as `station id` for `stationId`."""
-    names = table.with_plain_names().column_names
-    return [" ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).lower() for name in names]
-
-
-def find_id_column(table: CsvSample) -> int | None:
-    """Return the column whose name and distinct cells most suggest that it identifies the rows."""
-    candidates = []
-    for index, words in enumerate(_split_headers(table)):
-        rank = next((rank for rank, regex in enumerate(_ID_HEADER_REGEXES) if regex.fullmatch(words)), None)
-        if rank is None and (is_sensor_or_place_header(words) or _LABEL_HEADER_REGEXES[0].fullmatch(words)):
-            rank = len(_ID_HEADER_REGEXES)
-        fraction = len(set(table.distinct_column_cells(index)) - {""}) / len(table.all_rows) if rank is not None else 0
-        # A few repeated IDs are mistakes that the user should see, so they do not make a column of names win.
-        if rank is not None and fraction > 0.5:
-            candidates.append((rank > 1, fraction < _MIN_DISTINCT_FRACTION, rank, index))
-    return min(candidates)[-1] if candidates else None
+    return list(map(split_header, table.with_plain_names().column_names))
 
 
 def is_register(table: CsvSample) -> bool:
     """Return whether each row seems to be another thing, and the table lacks the times or the values of readings."""
     columns = map(table.column_cells, range(len(table.column_names)))
-    if find_id_column(table) is None and not any(map(has_geometries, columns)):
+    if not find_id_columns(table) and not any(map(has_geometries, columns)):
         return False
     if not _has_reading_times(table):
         return True
@@ -127,13 +98,28 @@ def _has_reading_times(table: CsvSample) -> bool:
     indexes = {times.indexes[0] for times in list_time_candidates(table.with_plain_names())}
     # These may have times in a format that the draft does not know.
     indexes |= {index for index, text in enumerate(words) if _TIME_HEADER_REGEX.fullmatch(text) and "zone" not in text}
-    return any(
-        not _LIFE_DATE_HEADER_REGEX.search(words[index]) and not _is_code_header(words[index]) for index in indexes
-    )
+    indexes = {i for i in indexes if not _LIFE_DATE_HEADER_REGEX.search(words[i]) and not _is_code_header(words[i])}
+    return bool(indexes - _find_lifetime_columns(table, indexes))
+
+
+def _find_lifetime_columns(table: CsvSample, time_indexes: Collection[int]) -> set[int]:
+    """Return adjacent columns of dates that are often years apart, as the start and end of a reading are not."""
+    years_by_index = {
+        index: list(map(_YEAR_REGEX.search, table.column_cells(index)))
+        for index in time_indexes
+        if not any(map(_CLOCK_REGEX.search, table.column_cells(index)))
+    }
+    lifetime_indexes = set()
+    for index, starts in years_by_index.items():
+        pairs = zip(starts, years_by_index.get(index + 1, ()), strict=False)
+        durations = [int(end[0]) - int(start[0]) for start, end in pairs if start and end]
+        if 4 * sum(years > 1 for years in durations) > len(durations):
+            lifetime_indexes |= {index, index + 1}
+    return lifetime_indexes
 
 
 def _is_code_header(words: str) -> bool:
-    return any(regex.fullmatch(words) for regex in (*_ID_HEADER_REGEXES, _CODE_HEADER_REGEX))
+    return is_id_header(words) or bool(_CODE_HEADER_REGEX.fullmatch(words))
 
 
 def detect_register_columns(
@@ -148,11 +134,14 @@ def detect_register_columns(
     time_indexes = {
         times.indexes[0] for times in list_time_candidates(table.with_plain_names()) if len(times.indexes) <= 2
     }
+    lifetime_indexes = _find_lifetime_columns(table, time_indexes)
     columns = []
     for index, (name, words) in enumerate(zip(table.column_names, _split_headers(table), strict=True)):
         values = tuple(cell for cell in table.distinct_column_cells(index) if not is_missing_value_marker(cell))
         column = RegisterColumn(index, name, words, values)
-        if index not in id_indexes:
+        if index in lifetime_indexes:
+            column = replace(column, role="date")
+        elif index not in id_indexes:
             column = _detect_datatype(column, table, has_times=index in time_indexes)
         columns.append(column)
     for column in (*_detect_label(columns), *_detect_place(columns)):

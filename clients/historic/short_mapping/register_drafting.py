@@ -26,15 +26,13 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
+from .id_columns import ID_WORD_PATTERN, SENSOR_WORD_PATTERN, find_id_columns
 from .register_columns import (
-    ID_WORD_PATTERN,
     NUMERIC_ROLES,
-    SENSOR_WORD_PATTERN,
     SINGLE_ROLES,
     RegisterColumn,
     choose_first_axis,
     detect_register_columns,
-    find_id_column,
     has_geometries,
     is_register,
 )
@@ -131,10 +129,10 @@ def _choose_id_columns(table: CsvSample, corrections: DraftCorrections) -> tuple
     """Return the columns that name the things, and why they are only a guess."""
     if corrections.sensor_columns:
         return table.find_columns(corrections.sensor_columns), ""
-    if (index := find_id_column(table)) is not None:
-        if any(re.fullmatch(r"[0-9]+\.0", cell) for cell in table.column_cells(index)):
-            return (index,), "the IDs have a decimal point, so their IRIs differ from those of whole numbers"
-        return (index,), "from the column's name"
+    if id_indexes := find_id_columns(table):
+        if any(re.fullmatch(r"[0-9]+\.0", cell) for cell in table.column_cells(id_indexes[0])):
+            return id_indexes, "the IDs have a decimal point, so their IRIs differ from those of whole numbers"
+        return id_indexes, "from the names of the columns, and their distinct values"
     indexes = [index for index in range(len(table.column_names)) if not has_geometries(table.column_cells(index))]
     if not indexes:
         raise SourceError("the features have no ID and no properties: add a name to each")

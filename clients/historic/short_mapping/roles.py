@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from itertools import pairwise
 from typing import Final
 
 from triplewire.clients.historic.plan import TITLE_FIELD
@@ -17,19 +16,9 @@ from triplewire.clients.historic.sources.missing import (
     parse_finite_number,
 )
 
+from .id_columns import find_sensor_column, has_ids, has_row_numbers, is_sensor_or_place_header
 from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
-_SENSOR_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ "
-    r"_]?id)?|entity_id|host"
-    r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
-    r"|locatie_code|location|name|series|id)"
-)
-# Unlike the names above, these can also be the headers of readings.
-_PLACE_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:room|place|area|building|floor|node|probe|logger|channel|point|topic|mac)(?:[ _]?(?:id|name|no))?"
-    r"|(?:sensor|device|location)[ _]?name"
-)
 _PROPERTY_HEADER_REGEX: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
     r"|.*pollutant|register|grootheid_omschrijving)"
@@ -50,10 +39,12 @@ _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
 _FLAG_HEADER_REGEX: Final = re.compile(r"(?i).*(?:quality|valid(?:ity)?|verification)")
 _MISSING_VALUE_TEXT_REGEX: Final = re.compile(build_missing_value_pattern(DEFAULT_MISSING_VALUE_MARKERS))
 # Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
-# limits.
+# limits. A 32-bit float turns -99999.99 into -99999.992.
 _MISSING_VALUE_CODE_REGEX: Final = re.compile(
-    r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
+    r"[+-]?(?:9{2,}(?:[.,]9*0*)?|9{3,}[.,]9[0-9]{2,}|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
 )
+_MIN_OUTLIER_RATIO: Final = 100
+_MIN_NUMBERS_FOR_OUTLIERS: Final = 5
 _SINGLE_WORD_REGEX: Final = re.compile(r"[A-Za-z]{1,12}(?:_[a-z]{1,12})?")
 # Such as #DIV/0!, #NAME? and #WERT!, or LibreOffice's Err:502.
 _SPREADSHEET_ERROR_REGEX: Final = re.compile(r"#[A-Z][A-Z_/0]*[!?]|#NV|Err:[0-9]{3}")
@@ -140,13 +131,8 @@ def detect_column_roles(
     mapped_values = values if property_column is None else (named_value_columns or values)[:1]
     units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     if sensor_columns is None:
-        sensors = [index for index in texts if _is_sensor_column(sheet, index, time_indexes)]
-        places = [
-            index
-            for index in texts
-            if _PLACE_HEADER_REGEX.fullmatch(sheet.column_names[index]) and all(sheet.column_cells(index))
-        ]
-        sensor_columns = (*sensors, *places)[:1]
+        sensor = find_sensor_column(sheet, texts, time_indexes, () if property_column is None else (property_column,))
+        sensor_columns = () if sensor is None else (sensor,)
         sensor_doubt = "from the column's name"
     if property_column is None and sensor_columns and len(values) == 1:
         property_column = _find_distinguishing_column(
@@ -203,11 +189,6 @@ def _find_influxdb_tags(sheet: CsvSample) -> tuple[int, ...]:
     )
 
 
-def is_sensor_or_place_header(name: str) -> bool:
-    """Return whether a column's name suggests that it names a sensor or a place."""
-    return bool(_SENSOR_HEADER_REGEX.fullmatch(name) or _PLACE_HEADER_REGEX.fullmatch(name))
-
-
 def _find_distinguishing_column(sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]) -> int | None:
     """If most rows share their key with another row, return the column of recurring names that tells them apart."""
     rows = sheet.first_data_rows
@@ -227,15 +208,6 @@ def find_unit_suffix(cells: Iterable[str]) -> str:
     """Return the one unit that follows the numbers of a column, or an empty string."""
     suffixes = {split_unit_suffix(cell)[1] for cell in cells} - {""}
     return suffixes.pop() if len(suffixes) == 1 else ""
-
-
-def _is_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
-    """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
-    name = sheet.column_names[index]
-    cells = sheet.column_cells(index)
-    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.first_data_rows}
-    is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
-    return bool(_SENSOR_HEADER_REGEX.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
 
 
 def is_missing_value_marker(cell: str) -> bool:
@@ -292,12 +264,7 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
     ]
     if is_named_value and any(map(NUMBER_REGEX.fullmatch, cells)):
         return True
-    if (
-        _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name)
-        or _SENSOR_HEADER_REGEX.fullmatch(name)
-        or not cells
-        or _is_row_number_column(cells)
-    ):
+    if _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name) or has_ids(name, cells) or not cells or has_row_numbers(cells):
         return False
     if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
         return False
@@ -311,16 +278,6 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
         len(set(non_numeric)) == 1 and bool(_SINGLE_WORD_REGEX.fullmatch(non_numeric[0])) and number_count > 0
     )
     return number_count > len(cells) / 2 or has_one_marker_word
-
-
-def _is_row_number_column(cells: Sequence[str]) -> bool:
-    """Return whether the cells number the rows consecutively from 0 or 1."""
-    return (
-        len(cells) > 2
-        and all(map(str.isdigit, cells))
-        and all(int(current) == int(previous) + 1 for previous, current in pairwise(cells))
-        and int(cells[0]) < 2
-    )
 
 
 def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
@@ -352,10 +309,12 @@ def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
 
 
 def find_extreme_codes(cells: Sequence[str]) -> list[str]:
-    """Return the least and the greatest number of a column, if they look like codes for "no value"."""
-    numbers = sorted(_parse_numbers(cells))
+    """Return the least and the greatest number of a column, if their digits or their size suggest "no value"."""
+    numbers = sorted(set(_parse_numbers(cells)))
+    has_range = len(numbers) >= _MIN_NUMBERS_FOR_OUTLIERS
     return [
-        text
-        for text in dict.fromkeys(map(str, numbers[:1] + numbers[-1:]))
-        if _MISSING_VALUE_CODE_REGEX.fullmatch(text)
+        str(number)
+        for number in dict.fromkeys(numbers[:1] + numbers[-1:])
+        if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))
+        or (has_range and abs(float(number)) > _MIN_OUTLIER_RATIO * max(-float(numbers[1]), float(numbers[-2])))
     ]

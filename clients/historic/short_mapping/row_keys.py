@@ -22,7 +22,8 @@ from triplewire.clients.historic.conflicts import (
 
 from .corrections import DraftCorrections
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns, list_time_candidates
-from .roles import ColumnRoles, detect_column_roles, is_missing_value_marker, is_sensor_or_place_header
+from .id_columns import is_sensor_or_place_header
+from .roles import ColumnRoles, detect_column_roles, is_missing_value_marker
 from .sheet import CsvSample
 
 _MAX_TIME_CANDIDATES: Final = 5

@@ -159,7 +159,7 @@ FILES_BY_PRODUCER = {
         '"Time Local","Date GMT","Time GMT","Sample Measurement","Units of Measure","MDL"\n'
         '"06","037","1103","44201",1,34.06,-118.22,"Ozone","2024-01-01","00:00","2024-01-01","08:00",0.021,"Parts per '
         'million",0.005\n',
-        [("data", "Ozone", "2024-01-01T08:00:00Z", 0.021, "PPM")],
+        [("1103", "Ozone", "2024-01-01T08:00:00Z", 0.021, "PPM")],
     ),
     "UK-AIR": (
         "Data supplied by UK-AIR\n,,London,,,London,,\nDate,time,PM10,status,unit,Ozone,status,unit\n"

@@ -1,0 +1,182 @@
+"""Finds the columns that identify things: the rows of a register, or the sensors of readings.
+
+A column's name only makes it a candidate. The cells decide, by how many rows they tell apart.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from enum import IntEnum
+from itertools import pairwise
+from typing import Final
+
+from .sheet import CsvSample
+
+ID_WORD_PATTERN: Final = r"(?:id|uu?id|identifier|identifiant|code|key|ref|no|nr|num|number|nummer|serial|eui|mac)"
+SENSOR_WORD_PATTERN: Final = r"(?:station|sensor|device|meter|site|entity|logger|probe|node)"
+LABEL_HEADER_REGEX: Final = re.compile(r"name|label|title|nom|nombre|naam|navn|namn|bezeichnung")
+
+_SENSOR_HEADER_REGEX: Final = re.compile(
+    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ "
+    r"_]?id)?|entity_id|host"
+    r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
+    r"|locatie_code|location|name|series|id)"
+)
+# Unlike the names above, these can also be the headers of readings.
+_PLACE_HEADER_REGEX: Final = re.compile(
+    r"(?i)(?:room|place|area|building|floor|node|probe|logger|channel|point|topic|mac)(?:[ _]?(?:id|name|no))?"
+    r"|(?:sensor|device|location)[ _]?name"
+)
+# `NO` and `ref` can be the headers of readings, but these cannot.
+_PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)|dev ?eui")
+_RECORD_WORD_REGEX: Final = re.compile(r"\b(?:record|row|message|msg|event|entry|reading|measurement|obs|sample)")
+_CODE_REGEX: Final = re.compile(r"[A-Za-z][\w.:/-]*|[0-9]\w*")
+_MIN_DISTINCT_FRACTION: Final = 0.9
+_MAX_RECURRING_FRACTION: Final = 0.75
+
+
+class _Rank(IntEnum):
+    """The kinds of headers that suggest an ID, with the strongest first."""
+
+    SENSOR_ID = 0
+    BARE_ID = 1
+    OTHER_ID = 2
+    NAME = 3
+    NONE = 4
+
+
+_HEADER_REGEX_BY_RANK: Final = {
+    _Rank.SENSOR_ID: re.compile(rf"{SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}|(?:id|code) {SENSOR_WORD_PATTERN}"),
+    _Rank.BARE_ID: re.compile("id"),
+    _Rank.OTHER_ID: re.compile(
+        rf"(?:.* )?{ID_WORD_PATTERN}|id .*|.*stations?(?:id|nummer)|(?:object|f|g|dev)(?:id|eui)"
+    ),
+}
+
+
+def split_header(name: str) -> str:
+    """Return the words of a column's name in lowercase, such as `station id` for `stationId`."""
+    return " ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).lower()
+
+
+def is_id_header(name: str) -> bool:
+    """Return whether a column's name suggests an ID or a code."""
+    return _rank_header(name) < _Rank.NAME
+
+
+def is_sensor_or_place_header(name: str) -> bool:
+    """Return whether a column's name suggests that it names a sensor or a place."""
+    return bool(_SENSOR_HEADER_REGEX.fullmatch(name) or _PLACE_HEADER_REGEX.fullmatch(name))
+
+
+def has_ids(name: str, cells: Sequence[str]) -> bool:
+    """Return whether a column identifies something, so that its numbers are not readings."""
+    is_named_id = _rank_header(name) is _Rank.SENSOR_ID or _PLAIN_ID_HEADER_REGEX.fullmatch(split_header(name))
+    has_fractions = any(re.fullmatch(r"-?[0-9]*[.,]0*[1-9][0-9]*", cell) for cell in cells)
+    return bool(_SENSOR_HEADER_REGEX.fullmatch(name) or (is_named_id and not has_fractions))
+
+
+def has_row_numbers(cells: Sequence[str]) -> bool:
+    """Return whether the cells number the rows consecutively from 0 or 1."""
+    return (
+        len(cells) > 2
+        and all(map(str.isdecimal, cells))
+        and all(int(current) == int(previous) + 1 for previous, current in pairwise(cells))
+        and int(cells[0]) < 2
+    )
+
+
+def find_id_columns(table: CsvSample) -> tuple[int, ...]:
+    """Return the columns that identify the rows of a register, or none if no header suggests that rows are things."""
+    candidates = []
+    for index, rank in enumerate(map(_rank_header, table.with_plain_names().column_names)):
+        fraction = 0 if rank is _Rank.NONE else _count_distinct(table, index) / len(table.all_rows)
+        # A few repeated IDs are mistakes that the user should see, so they do not make a column of names win.
+        if fraction > 0.5:
+            is_doubtful = fraction < (1 if rank is _Rank.NAME else _MIN_DISTINCT_FRACTION)
+            candidates.append((rank > _Rank.BARE_ID, is_doubtful, fraction < _MIN_DISTINCT_FRACTION, rank, index))
+    if not candidates:
+        return ()
+    has_weak_header, is_doubtful, *_, index = min(candidates)
+    return (_find_unique_codes(table) if has_weak_header and is_doubtful else ()) or (index,)
+
+
+def find_sensor_column(
+    sheet: CsvSample, candidates: Sequence[int], time_indexes: Sequence[int], property_indexes: Sequence[int]
+) -> int | None:
+    """Return the column among `candidates` that names the sensor of each reading, or None."""
+    names = sheet.column_names
+    filled = [index for index in candidates if all(sheet.column_cells(index))]
+    ids = [index for index in filled if has_ids(names[index], sheet.column_cells(index))]
+    sensor_ids = [index for index in ids if _rank_header(names[index]) is _Rank.SENSOR_ID]
+    named = [index for index in candidates if _is_named_sensor_column(sheet, index, time_indexes)]
+    named += [index for index in filled if _PLACE_HEADER_REGEX.fullmatch(names[index])]
+    if named and _rank_header(names[named[0]]) is _Rank.SENSOR_ID:
+        return named[0]
+    if named:
+        # Two stations can have one name. An ID that recurs under several names is no substitute for the name.
+        finer = [i for i in sensor_ids if _count_distinct(sheet, i) == _count_distinct(sheet, i, named[0])]
+        return max([named[0], *finer], key=lambda index: _count_distinct(sheet, index))
+    if sensor_ids:
+        return sensor_ids[0]
+    key = (*time_indexes, *property_indexes)
+    return next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
+
+
+def _rank_header(name: str) -> _Rank:
+    words = split_header(name)
+    is_name = is_sensor_or_place_header(words) or LABEL_HEADER_REGEX.fullmatch(words)
+    return next(
+        (rank for rank, regex in _HEADER_REGEX_BY_RANK.items() if regex.fullmatch(words)),
+        _Rank.NAME if is_name else _Rank.NONE,
+    )
+
+
+def _count_distinct(table: CsvSample, *indexes: int) -> int:
+    """Count the distinct combinations of the cells in some columns, apart from the one that is all empty."""
+    return sum(map(any, {tuple(row[index].strip() for index in indexes) for row in table.all_rows}))
+
+
+def _find_unique_codes(table: CsvSample) -> tuple[int, ...]:
+    """Return a column of codes, or the first two, that no two rows share. Later numbers may be unique by chance."""
+    cells_by_index = {
+        index: cells
+        for index in range(len(table.column_names))
+        if all(map(_CODE_REGEX.fullmatch, cells := table.column_cells(index))) and not has_row_numbers(cells)
+    }
+    keys: list[tuple[int, ...]] = [
+        (index,) for index, cells in cells_by_index.items() if index == 0 or "".join(cells).isupper()
+    ]
+    if {0, 1} <= cells_by_index.keys():
+        keys.append((0, 1))
+    labels = table.with_plain_names().column_names
+    keys = [key for key in keys if all(_rank_header(labels[index]) is not _Rank.NAME for index in key)]
+    return next((key for key in keys if _count_distinct(table, *key) == len(table.all_rows)), ())
+
+
+def _is_named_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
+    """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
+    name = sheet.column_names[index]
+    cells = sheet.column_cells(index)
+    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.first_data_rows}
+    is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
+    return bool(_SENSOR_HEADER_REGEX.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
+
+
+def _separates_readings(sheet: CsvSample, index: int, key: Sequence[int], text_indexes: Sequence[int]) -> bool:
+    """Return whether an ID tells apart many rows that share the cells of `key`, and is not the ID of the reading."""
+    row_count = len(sheet.all_rows)
+    separated_count = _count_distinct(sheet, *key, index)
+    if (
+        not _count_distinct(sheet, *key) < _MIN_DISTINCT_FRACTION * row_count <= separated_count
+        or _RECORD_WORD_REGEX.search(split_header(sheet.column_names[index]))
+        or has_row_numbers(sheet.column_cells(index))
+    ):
+        return False
+    # A snapshot has one row for each sensor. But where recurring names separate the rows too, those are the sensors.
+    return not any(
+        _count_distinct(sheet, other) <= _MAX_RECURRING_FRACTION * _count_distinct(sheet, index)
+        and _count_distinct(sheet, *key, other) >= separated_count
+        for other in text_indexes
+    )
