@@ -9,17 +9,26 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from .spark.versions import check_installed_spark
+
 if TYPE_CHECKING:
     from .dataframes import MappedQuads, load_quads, map_to_quads
+    from .journal.source import register_spark_data_sources
     from .point_frames import write_points
     from .points import read_points
 
-__all__ = ["MappedQuads", "load_quads", "map_to_quads", "read_points", "write_points"]
-_MODULE_BY_NAME = {"read_points": ".points", "write_points": ".point_frames"}
+__all__ = ["MappedQuads", "load_quads", "map_to_quads", "read_points", "register_spark_data_sources", "write_points"]
+_MODULE_BY_NAME = {
+    "read_points": ".points",
+    "register_spark_data_sources": ".journal.source",
+    "write_points": ".point_frames",
+}
 
 
 def __getattr__(name: str) -> object:
     """Import the DataFrame functions on first use, because the rest of the package must load without Spark."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    if name not in ("read_points", "write_points"):  # These two need nothing of Spark 4.
+        check_installed_spark()
     return getattr(import_module(_MODULE_BY_NAME.get(name, ".dataframes"), __name__), name)

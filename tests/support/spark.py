@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from typing import TYPE_CHECKING
@@ -51,8 +52,9 @@ def write_worker_launcher(folder: Path) -> str:
     exceed.
     """
     launcher = folder / "worker-python"
+    path = shlex.quote(os.environ.get("PYTHONPATH", ""))
     launcher.write_text(
-        f'#!/bin/sh\nunset PYTHONPATH\nexport OMP_NUM_THREADS=1\nexec {shlex.quote(sys.executable)} "$@"\n'
+        f'#!/bin/sh\nexport PYTHONPATH={path} OMP_NUM_THREADS=1\nexec {shlex.quote(sys.executable)} "$@"\n'
     )
     launcher.chmod(0o755)
     return str(launcher)

@@ -38,7 +38,7 @@ from triplewire.clients.historic.loading.online import (
     UploadChunkSettings,
 )
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
-from triplewire.clients.historic.spark.versions import check_spark_version
+from triplewire.clients.historic.spark.versions import check_installed_spark
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -111,10 +111,8 @@ class SparkOptions:
             JavaNotFound: There is no suitable Java.
         """
         try:
+            check_installed_spark()
             # Imported here, because most commands do not need Spark.
-            import pyspark
-
-            check_spark_version(pyspark.__version__)
             from triplewire.clients.historic.spark.internals import is_spark_running
             from triplewire.clients.historic.spark.session import spark_session
         except ModuleNotFoundError as error:

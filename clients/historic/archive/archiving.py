@@ -28,8 +28,9 @@ from triplewire.clients.historic.journal.origin import (
     JournalUnavailable,
     OldestJournalState,
 )
+from triplewire.clients.historic.journal.readers import DEFAULT_BATCH_BYTES
 from triplewire.clients.historic.journal.source import (
-    DEFAULT_BATCH_BYTES,
+    CAN_LIMIT_BATCHES,
     JOURNAL_SPARK_FORMAT_NAME,
     SNAPSHOT_SPARK_FORMAT_NAME,
     register_spark_data_sources,
@@ -124,8 +125,9 @@ class JournalArchiver:
 
     def _archive_available_records(self) -> None:
         """Archive all available journal records. If enabled, then compact the files of days that have ended."""
-        query = self._start_streaming_query(None)
-        query.awaitTermination()
+        # Spark before 4.2 runs a single batch, which may only repeat one that was interrupted.
+        for _ in range(1 if CAN_LIMIT_BATCHES else 2):
+            self._start_streaming_query(None).awaitTermination()
         if self._settings.compact_past_days:
             manifest = self._archive.require_manifest()
             if _has_uncompacted_past_day(self._archive, manifest, datetime.now(UTC).date()):

@@ -14,10 +14,10 @@ from support.value_histories import EX, VALUES, backfill, edit, set_value
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
+from triplewire.clients.historic.journal.limited_stream import LimitedStreamReader
 from triplewire.clients.historic.journal.source import (
     JOURNAL_SPARK_FORMAT_NAME,
     SNAPSHOT_SPARK_FORMAT_NAME,
-    JournalStreamReader,
     register_spark_data_sources,
 )
 
@@ -70,7 +70,7 @@ def test_stream_reader_passes_over_edits_of_histories(tmp_path):
         set_value(broker, "a", 2)
         edit(broker, "undo", "values", edit=edit_id)
         for options in {"url": broker.http}, {"data": str(tmp_path)}:
-            reader = JournalStreamReader(options)
+            reader = LimitedStreamReader(options)
             reader.prepareForTriggerAvailableNow()
             start = reader.initialOffset()
             end = reader.latestOffset(start, reader.getDefaultReadLimit())

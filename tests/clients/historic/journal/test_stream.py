@@ -8,11 +8,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from pyspark.sql.streaming.datasource import ReadAllAvailable, ReadMaxBytes
 
+from triplewire.clients.historic.journal.limited_stream import LimitedStreamReader
 from triplewire.clients.historic.journal.options import JournalSourceOptions
-from triplewire.clients.historic.journal.origin import JournalPosition, JournalReadError
-from triplewire.clients.historic.journal.source import (
-    JournalStreamReader,
+from triplewire.clients.historic.journal.origin import JournalGap, JournalPosition, JournalReadError
+from triplewire.clients.historic.journal.readers import (
     RecordRangePartition,
+    UnlimitedStreamReader,
     parse_integer_option,
     parse_start_position,
     read_partition,
@@ -24,7 +25,7 @@ PAST = datetime.now(UTC) - timedelta(hours=1)
 
 
 def create_reader(directory, **options):
-    return JournalStreamReader({"data": str(directory), **options})
+    return LimitedStreamReader({"data": str(directory), **options})
 
 
 def test_offsets_advance_only_when_records_are_appended(tmp_path):
@@ -61,6 +62,19 @@ def test_spark_available_now_trigger_ignores_records_appended_after_its_start(tm
     end = reader.latestOffset(half, ReadAllAvailable())
     assert (half["sequence"], end["sequence"]) == (1, 4)
     assert reader.latestOffset(end, ReadAllAvailable()) is end
+
+
+def test_reader_for_older_spark_reads_to_the_end_and_notices_another_journal(tmp_path):
+    append_records(tmp_path, PAST, 4)
+    reader = UnlimitedStreamReader({"data": str(tmp_path)})
+    start = reader.latestOffset()
+    append_records(tmp_path, PAST, 2)
+    end = reader.latestOffset()
+    batches = [batch for partition in reader.partitions(start, end) for batch in reader.read(partition)]
+    assert {row["sequence"] for batch in batches for row in batch.to_pylist()} == {5, 6}
+    for checkpoint in ({"sequence": 2, "epoch": "other"}, {"sequence": 9, "epoch": ""}):
+        with pytest.raises(JournalGap):
+            reader.partitions(checkpoint, end)
 
 
 def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):

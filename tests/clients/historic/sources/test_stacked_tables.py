@@ -114,7 +114,7 @@ def test_keep_selects_tables_in_all_files_of_a_glob(tmp_path):
     [
         (f"North\ntime,v\n,kW\n{NORTH_ROWS}South\ntime,v\n,MW\n{SOUTH_ROWS}", 'path = "data.csv"', "'MW'"),
         (TWO_STATIONS, 'path = "data.csv"\nheader = false\ncolumns = ["time", "v"]', "header"),
-        (TWO_STATIONS, 'path = "s3a://bucket/data.csv"', "local"),
+        (TWO_STATIONS, 'path = "data.csv"\noptions = { sep = "," }', "options"),
         (TWO_STATIONS, 'path = "other.csv"', "other.csv"),
         ("North\na,b\n1,2\n", 'path = "data.csv"', "time, v"),
     ],
