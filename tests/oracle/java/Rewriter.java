@@ -17,12 +17,13 @@ import org.apache.jena.sparql.modify.request.*;
 import org.apache.jena.update.*;
 
 final class Rewriter {
-    /** Rewrites the blocks of data in an update. Its WHERE clauses reach the other `rewrite` as queries. */
+    /** Rewrites the data and the templates in an update. Its WHERE clauses reach the other `rewrite` as queries. */
     static UpdateRequest rewrite(UpdateRequest request) {
         var rewritten = new UpdateRequest();
         for (Update update : request) {
             if (update instanceof UpdateDataInsert insert) update = new UpdateDataInsert(store(insert.getQuads()));
             if (update instanceof UpdateDataDelete delete) update = new UpdateDataDelete(store(delete.getQuads()));
+            if (update instanceof UpdateModify modify) update = rewriteTemplates(modify);
             rewritten.add(update);
         }
         return rewritten;
@@ -32,8 +33,23 @@ final class Rewriter {
         return Transformer.transform(new Operators(), new Expressions(), op);
     }
 
+    private static Update rewriteTemplates(UpdateModify modify) {
+        var rewritten = new UpdateModify();
+        rewritten.setWithIRI(modify.getWithIRI());
+        modify.getUsing().forEach(rewritten::addUsing);
+        modify.getUsingNamed().forEach(rewritten::addUsingNamed);
+        modify.getDeleteQuads().forEach(quad -> rewritten.getDeleteAcc().addQuad(store(quad)));
+        modify.getInsertQuads().forEach(quad -> rewritten.getInsertAcc().addQuad(store(quad)));
+        rewritten.setElement(modify.getWherePattern());
+        return rewritten;
+    }
+
+    private static Quad store(Quad quad) {
+        return NodeTransformLib.transform(Tolerances::store, quad);
+    }
+
     private static QuadDataAcc store(List<Quad> quads) {
-        var stored = quads.stream().map(quad -> NodeTransformLib.transform(Tolerances::store, quad));
+        var stored = quads.stream().map(quad -> store(quad));
         return new QuadDataAcc(stored.toList());
     }
 
