@@ -80,10 +80,8 @@ def extract_large_values_block(sparql: str) -> tuple[str, LargeValuesBlock] | No
     assert first_row is not None, "there are rows"
     placeholder = _ROWS_PLACEHOLDER
     if first_row.group().startswith("("):
-        # In normal spelling.
-        placeholder = (
-            f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_compile(CONSTANT_TERM_REGEX).findall(first_row.group())) - 1)} )"
-        )
+        width = len(_compile(CONSTANT_TERM_REGEX).findall(first_row.group()))
+        placeholder = f"( {' '.join([_ROWS_PLACEHOLDER] * width)} )"  # in normal spelling
     text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
     return (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
 

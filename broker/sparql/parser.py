@@ -149,14 +149,13 @@ class SparqlTextRewriter:
 
     def __init__(self, parsed: ParsedSparql[object]) -> None:
         self._token_start_offsets = parsed.token_start_offsets
-        self._token_texts = list(parsed.normalized_token_texts)
+        self._texts = [""] * (2 * len(parsed.normalized_token_texts))  # the gap before each token, and the token
+        self._texts[1::2] = parsed.normalized_token_texts
         self._base_declaration = parsed.prologue.base_declaration
 
     def text_between(self, start: int, end: int) -> str:
         """Return the current text of the tokens between two offsets."""
-        return " ".join(
-            filter(None, self._token_texts[self._token_index_at_offset(start) : self._token_index_at_offset(end)])
-        )
+        return " ".join(filter(None, self._texts[self._find_gap(start) + 1 : self._find_gap(end)]))
 
     def text_of(self, node: Expression | GroupGraphPattern) -> str:
         """Return the current text of an expression or a group."""
@@ -168,9 +167,9 @@ class SparqlTextRewriter:
 
     def replace(self, start: int, end: int, text: str) -> None:
         """Replace the tokens that begin between `start` and `end` with `text`. There must be at least one."""
-        first = self._token_index_at_offset(start)
-        last = self._token_index_at_offset(end)
-        self._token_texts[first:last] = [text, *[""] * (last - first - 1)]
+        first = self._find_gap(start) + 1
+        last = self._find_gap(end)
+        self._texts[first:last] = [text, *[""] * (last - first - 1)]
 
     def insert_before(self, offset: int, text: str) -> None:
         """Insert text before the token that begins at `offset`."""
@@ -180,6 +179,11 @@ class SparqlTextRewriter:
         """Insert text after the token that begins at `offset`."""
         self.replace(offset, offset + 1, f"{self.text_between(offset, offset + 1)} {text}")
 
+    def insert_between(self, offset: int, text: str) -> None:
+        """Append text to the gap before the token at `offset`, where it survives edits of the tokens on either side."""
+        gap = self._find_gap(offset)
+        self._texts[gap] = f"{self._texts[gap]} {text}".strip()
+
     def enclose_content(self, group: GroupGraphPattern, opening: str, closing: str) -> None:
         """Insert texts after a group's opening brace and before its closing brace, around all earlier insertions."""
         start, end = group.start_offset, group.end_offset
@@ -188,7 +192,7 @@ class SparqlTextRewriter:
 
     def text(self) -> str:
         """Return the whole edited SPARQL text, with all IRIs written in full."""
-        return " ".join(filter(None, [self._base_declaration, *self._token_texts]))
+        return " ".join(filter(None, [self._base_declaration, *self._texts]))
 
-    def _token_index_at_offset(self, offset: int) -> int:
-        return bisect_left(self._token_start_offsets, offset)
+    def _find_gap(self, offset: int) -> int:
+        return 2 * bisect_left(self._token_start_offsets, offset)

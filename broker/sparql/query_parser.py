@@ -140,6 +140,7 @@ class QueryParser(ExpressionParser):
 
     def _read_values_block(self) -> Values:
         """Read the variables and rows after the keyword VALUES."""
+        start = self.previous_token.start_offset
         has_rows = self.accept("(")
         names = [] if has_rows else [self.read_variable()]
         while has_rows and not self.accept(")"):
@@ -163,7 +164,8 @@ class QueryParser(ExpressionParser):
                 rows.append(row)
             if has_rows:
                 self.expect(")", f") after the row's {len(names)} value{'s' * (len(names) != 1)}")
-        return Values(frozenset(names), frozenset(always_bound), rows if len(rows) <= MAX_STORED_VALUES_ROWS else None)
+        stored_rows = rows if len(rows) <= MAX_STORED_VALUES_ROWS else None
+        return Values(frozenset(names), frozenset(always_bound), stored_rows, start, self.previous_token.end_offset)
 
     def _read_values_block_entry(self) -> SubjectOrObject:
         if self.lookahead in IRI_START_TOKENS:

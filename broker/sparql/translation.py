@@ -1,27 +1,27 @@
 """The translation of a query into the text that Oxigraph evaluates.
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
-(see `parser`), with the `workarounds` applied, and with the patterns inside EXISTS joined from what is bound
-(`ordering`). An update's WHERE clause also looks up its known subjects (`subject_lookups`). Each rewrite preserves the
-meaning that the standard gives the text.
+(see `parser`), with the `workarounds` applied, and with joins that start from what is known (`lookups`). Each rewrite
+preserves the meaning that the standard gives the text.
 
 The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
+from .lookups.planner import rewrite_for_lookups
+from .lookups.rarest_constant import choose_candidates
 from .now import format_now_literal
-from .ordering import order_exists_patterns
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .subject_lookups import rewrite_to_look_up_subjects
 from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
 from .workarounds.casts import may_name_cast, rewrite_cast
@@ -75,35 +75,40 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue, *, merges_grap
         QueryTooComplex: See `parse_query`.
         UnsupportedPattern: See `rewrite_regex`.
     """
-    return _translate(sparql, defaults, merges_graphs, is_update=False)
+    return TranslatedQuery(choose_candidates(_translate(sparql, defaults, merges_graphs)))
 
 
-def _translate(sparql: str, defaults: Prologue, merges_graphs: bool, *, is_update: bool) -> TranslatedQuery:
+def _translate(sparql: str, defaults: Prologue, merges_graphs: bool) -> str:
     shaped = split_into_shape_and_constants(sparql, defaults)
     if shaped is not None and (casts := set(filter(may_name_cast, shaped[1]))):
         shaped = shaped[0].keep_constants(shaped[1], casts)
-    while shaped is not None and (cached := _translate_query_shape(shaped[0], defaults, merges_graphs, is_update)):
+    while shaped is not None and (cached := _translate_query_shape(shaped[0], defaults, merges_graphs)):
         parts, patterns = cached
         constants = translate_pattern_constants(patterns, shaped[1]) if patterns else shaped[1]
         if constants is not None:
-            return TranslatedQuery(placeholders.fill_in_constants(parts, constants))
+            return placeholders.fill_in_constants(parts, constants)
         # A pattern needs another translation than the others of this shape. With the strings fixed, none is left.
         shaped = shaped[0].keep_constants(shaped[1], {constant for constant in shaped[1] if constant[0] in "\"'"})
     parsed = parse_query(sparql, defaults)
     if renamed := rename_shadowing_variables(parsed):
         parsed = parse_query(renamed, defaults)
-    return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
+    return _apply_oxigraph_workarounds(parsed, merges_graphs)
 
 
-def translate_pattern_for_oxigraph(pattern: str, *, merges_graphs: bool = False) -> str:
-    """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, to avoid Oxigraph's bugs."""
-    query = _translate(f"ASK {pattern}", Prologue.get_cached(), merges_graphs, is_update=True)
-    return query.build_text().removeprefix("ASK ")
+def translate_pattern_for_oxigraph(
+    pattern: str, *, merges_graphs: bool = False, count_matches: Callable[[str, str], int] | None = None
+) -> str:
+    """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, like a query.
+
+    With `count_matches`, the joins start at the rarest constant. See `choose_candidates`.
+    """
+    text = choose_candidates(_translate(f"ASK {pattern}", Prologue.get_cached(), merges_graphs), count_matches)
+    return TranslatedQuery(text).build_text().removeprefix("ASK ")
 
 
 @lru_cache(maxsize=1024)
 def _translate_query_shape(
-    query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool, is_update: bool
+    query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool
 ) -> tuple[placeholders.TextsAndConstantIndexes, tuple[ConstantPattern, ...]] | None:
     """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
 
@@ -114,7 +119,7 @@ def _translate_query_shape(
         parsed = parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
         if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
-        parts = placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
+        parts = placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs))
         return parts, list_pattern_placeholders(walk(parsed.syntax_tree, services=False))
     except SparqlSyntaxError:
         return None
@@ -128,9 +133,9 @@ def _starts_inside_placeholder(node: TreeNode) -> bool:
     return False
 
 
-def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: bool, is_update: bool) -> str:
+def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: bool) -> str:
     rewriter = SparqlTextRewriter(parsed)
-    order_exists_patterns(parsed, rewriter)
+    rewrite_for_lookups(parsed, rewriter, merges_graphs=merges_graphs)
     expand_select_star(parsed, rewriter)
     for node in walk(parsed.syntax_tree):
         if isinstance(node, FunctionCall) and node.name == "NOW":
@@ -164,8 +169,6 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)
             blank_nodes.bind_seed_of_columns(node)
-    if is_update and not merges_graphs:
-        rewrite_to_look_up_subjects(parsed.syntax_tree.where, rewriter)
     if parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()

@@ -6,7 +6,7 @@ that parts can be replaced. In patterns a variable is its name, and a blank node
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import count, islice, pairwise
@@ -58,6 +58,12 @@ class Constant:
     end_offset: int = -1
     placeholder_index: int | None = None
     language_or_datatype_suffix: str = ""  # of a string: `@language` or `^^<datatype>`
+
+    def fill_in(self, constant_texts: Sequence[str]) -> str:
+        """Return the term's text in the query of the parsed shape that has these constants."""
+        if self.placeholder_index is None:
+            return self.text
+        return constant_texts[self.placeholder_index] + self.language_or_datatype_suffix
 
 
 @dataclass(frozen=True, slots=True)
@@ -421,6 +427,8 @@ class Values:
     variables: frozenset[str]
     always_bound_variables: frozenset[str]
     rows: list[dict[str, SubjectOrObject]] | None
+    start_offset: int = 0
+    end_offset: int = 0
 
 
 @dataclass(slots=True)
@@ -641,6 +649,11 @@ def walk(root: TreeNode, *, services: bool = True) -> Iterator[TreeNode]:
         else:
             pending.append((node, True))
             pending += [(child, False) for child in reversed(children_of(node))]
+
+
+def calls_volatile_function(root: TreeNode) -> bool:
+    """Check whether an expression below a node calls one of the `VOLATILE_FUNCTIONS`."""
+    return any(isinstance(node, FunctionCall) and node.name in VOLATILE_FUNCTIONS for node in walk(root))
 
 
 def variables_in_scope(node: TreeNode) -> set[str]:

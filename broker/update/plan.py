@@ -19,11 +19,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
+from itertools import islice
 from typing import Any, NamedTuple, TypeAlias
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, RdfFormat
 
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import RequestError, RequestTooLarge
@@ -60,6 +61,7 @@ WhereSolverFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Ite
 
 _UNBOUND_VARIABLE_MARKER = NamedNode(f"{placeholders.IRI_NAMESPACE}unbound")
 _BLANK_NODE_VARIABLE_PREFIX = "triplewire_blank_"
+_MAX_COUNTED_MATCHES = 256
 
 
 class WhereClauseSolvers(NamedTuple):
@@ -123,6 +125,7 @@ class UpdateDeltaBuilder:
         self._operations = operations
         self._base_iri = base_iri
         self._rights = rights
+        self._translate = partial(translate_pattern_for_oxigraph, count_matches=cache(partial(_count_matches, store)))
         self._pending_changes = PendingQuadChanges(store, rights, self._yield_gil)
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
@@ -149,9 +152,9 @@ class UpdateDeltaBuilder:
         transfers = [operation for operation in self._operations if isinstance(operation, GraphTransferOperation)]
         sources = {transfer.source for transfer in transfers if self._has_inferred_triples(transfer.source)}
         operation_texts = [
-            serialize_with_markers(operation, partial(_serialize_for_dry_run, index), sources)
+            serialize_with_markers(operation, partial(_serialize_for_dry_run, self._translate, index), sources)
             if sources
-            else _serialize_for_dry_run(index, operation)
+            else _serialize_for_dry_run(self._translate, index, operation)
             for index, operation in enumerate(self._operations)
         ]
         base = next(
@@ -238,7 +241,7 @@ class UpdateDeltaBuilder:
             options["named_graphs"] = named_graphs
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
-        translated = translate_pattern_for_oxigraph(operation.where_text, merges_graphs=len(default_graphs) > 1)
+        translated = self._translate(operation.where_text, merges_graphs=len(default_graphs) > 1)
         for where in (
             [translated]
             if self._large_values_block is None
@@ -303,20 +306,29 @@ class UpdateDeltaBuilder:
             raise _make_update_error(f"the graph {graph} does not exist")
 
 
+def _count_matches(store: pyoxigraph.Store, predicate: str, object_: str) -> int:
+    """Count the quads with a predicate and an object, which are given as text, up to `_MAX_COUNTED_MATCHES`."""
+    try:
+        (quad,) = pyoxigraph.parse(f"[] {predicate} {object_} .", RdfFormat.TURTLE)
+    except (SyntaxError, ValueError):  # the evaluation will report it
+        return _MAX_COUNTED_MATCHES
+    return len([*islice(store.quads_for_pattern(None, quad.predicate, quad.object, None), _MAX_COUNTED_MATCHES)])
+
+
 def _make_update_error(reason: str) -> RequestError:
     return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _serialize_for_dry_run(index: int, operation: Operation) -> str:
+def _serialize_for_dry_run(translate: Callable[..., str], index: int, operation: Operation) -> str:
     """Serialize an operation as SPARQL for a trial run that records WHERE solutions and is then rolled back.
 
-    `index` is the operation's position in the request.
+    `translate` prepares a WHERE clause for Oxigraph, and `index` is the operation's position in the request.
     """
     match operation:
         case ModifyOperation():
-            return _serialize_to_record_solutions(index, operation)
+            return _serialize_to_record_solutions(translate, index, operation)
         case InsertOrDeleteDataOperation(is_insert=True, quad_template=template) if template.blank_node_variables:
-            return _serialize_to_record_solutions(index, ModifyOperation(None, template, "{}"))
+            return _serialize_to_record_solutions(translate, index, ModifyOperation(None, template, "{}"))
         case InsertOrDeleteDataOperation(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.to_sparql('')} }}"
         case ClearOperation(target, drop, silent):
@@ -329,7 +341,7 @@ def _serialize_for_dry_run(index: int, operation: Operation) -> str:
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> str:
+def _serialize_to_record_solutions(translate: Callable[..., str], index: int, operation: ModifyOperation) -> str:
     """Return the text of an operation whose WHERE clause also creates its blank nodes and records each solution."""
     blanks = operation.insert_template.blank_node_variables if operation.insert_template is not None else ()
     blank_bindings = [
@@ -347,7 +359,7 @@ def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> st
     if operation.insert_template is not None:
         parts.append(f"INSERT {{ {operation.insert_template.to_sparql(_BLANK_NODE_VARIABLE_PREFIX)} }}")
     using, where = _build_using_clauses(operation)
-    where = translate_pattern_for_oxigraph(where, merges_graphs=len(_list_dataset_graphs(operation)[0]) > 1)
+    where = translate(where, merges_graphs=len(_list_dataset_graphs(operation)[0]) > 1)
     parts += using
     parts.append(f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}")
     return " ".join(parts)

@@ -138,7 +138,7 @@ def _split_paths_in_exists(parsed: ParsedSparql[tree.Select], rewriter: SparqlTe
     """Write each step of a sequence path directly inside EXISTS as a triple pattern.
 
     Oxigraph joins the steps of a path from the left, also if only its right end is known. The translation can reorder
-    triple patterns (`broker/sparql/ordering.py`), which makes the first evaluation of such a constraint much faster.
+    triple patterns (`broker/sparql/lookups/`), which makes the first evaluation of such a constraint much faster.
     """
     if parsed.syntax_extensions:
         return

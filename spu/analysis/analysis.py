@@ -24,7 +24,7 @@ from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import contains_any
-from triplewire.broker.sparql.ordering import rewrite_for_given_variables
+from triplewire.broker.sparql.lookups.planner import rewrite_for_given_variables
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import (

@@ -37,9 +37,7 @@ class ConstantResolver:
 
     def constant_text(self, constant: Constant) -> str:
         """Return the text that the query has for a constant of the shape."""
-        if constant.placeholder_index is None:
-            return constant.text
-        return self.constant_texts[constant.placeholder_index] + constant.language_or_datatype_suffix
+        return constant.fill_in(self.constant_texts)
 
     def resolve_constant(self, constant: Constant) -> Term:
         """Return the term that the query has for a constant of the shape, in the store's canonical form."""

@@ -16,10 +16,8 @@ from collections.abc import Iterator, Sequence
 
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.tree import (
-    VOLATILE_FUNCTIONS,
     Bind,
     Filter,
-    FunctionCall,
     GroupGraphPattern,
     Lateral,
     NamedGraphPattern,
@@ -31,6 +29,7 @@ from triplewire.broker.sparql.tree import (
     TriplesBlock,
     UnionPattern,
     Values,
+    calls_volatile_function,
     split_sequence_path,
     unused_blank_nodes,
     variables_in_scope,
@@ -38,7 +37,7 @@ from triplewire.broker.sparql.tree import (
 )
 
 from .paths import format_triples, may_match_absent_constant
-from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern
+from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern, reuses_blank_node_label
 
 # Oxigraph moves filters into a DISTINCT, where a random one would give each copy a chance. It does not pass a LIMIT.
 _FILTER_BARRIER = f"LIMIT {2**63 - 1}"
@@ -67,10 +66,10 @@ class BasicGraphPatternRewriter:
 
     def plan_merged_default_graph(self) -> None:
         """Choose the places for DISTINCT, so that a triple which is in several default graphs matches once."""
-        if self._query.is_construct_where or _reuses_blank_node_label(self._query):
+        if self._query.is_construct_where or reuses_blank_node_label(self._query):
             return  # the first has no place for it, and Oxigraph must refuse the second
         for node in walk(self._query, services=False):
-            if isinstance(node, Filter) and _calls_volatile_function(node):
+            if isinstance(node, Filter) and calls_volatile_function(node):
                 self._distinct_modifier = _FILTER_BARRIER
             elif isinstance(node, Select) and node.where_end_offset:
                 groups = list(_find_joined_groups(node.written_where))
@@ -148,22 +147,6 @@ def _has_distinct_solutions(group: GroupGraphPattern) -> bool:
     """Check that a group's own elements neither repeat a solution, nor make the copies of a solution differ."""
     return not any(
         isinstance(element, Values | SubSelect | Service)
-        or (isinstance(element, Bind | Filter) and _calls_volatile_function(element))
+        or (isinstance(element, Bind | Filter) and calls_volatile_function(element))
         for element in group.elements
     )
-
-
-def _calls_volatile_function(root: TreeNode) -> bool:
-    return any(isinstance(node, FunctionCall) and node.name in VOLATILE_FUNCTIONS for node in walk(root))
-
-
-def _reuses_blank_node_label(query: Select) -> bool:
-    labels = [
-        name
-        for node in walk(query)
-        if isinstance(node, GroupGraphPattern)
-        for blocks in list_basic_graph_patterns(node)
-        for name in set[str]().union(*map(variables_in_scope, blocks))
-        if name.startswith("_:")
-    ]
-    return len(labels) > len(set(labels))

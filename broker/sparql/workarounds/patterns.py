@@ -31,6 +31,7 @@ from triplewire.broker.sparql.tree import (
     children_of,
     path_always_matches_quad,
     variables_in_scope,
+    walk,
 )
 
 
@@ -97,6 +98,19 @@ def list_basic_graph_patterns(group: GroupGraphPattern) -> list[list[TriplesBloc
         for is_triples, run in groupby(elements, lambda element: isinstance(element, TriplesBlock))
         if is_triples
     ]
+
+
+def reuses_blank_node_label(query: Select) -> bool:
+    """Check whether two basic graph patterns share a blank node label, which SPARQL forbids."""
+    labels = [
+        name
+        for node in walk(query)
+        if isinstance(node, GroupGraphPattern)
+        for blocks in list_basic_graph_patterns(node)
+        for name in set[str]().union(*map(variables_in_scope, blocks))
+        if name.startswith("_:")
+    ]
+    return len(labels) > len(set(labels))
 
 
 def replace_basic_graph_pattern(blocks: Sequence[TriplesBlock], text: str, rewriter: SparqlTextRewriter) -> None:

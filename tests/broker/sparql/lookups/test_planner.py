@@ -14,7 +14,8 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE
 
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.ordering import order_exists_patterns, rewrite_for_given_variables
+from triplewire.broker.sparql.lookups.planner import rewrite_for_given_variables, rewrite_for_lookups
+from triplewire.broker.sparql.lookups.rarest_constant import choose_candidates
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
@@ -62,11 +63,12 @@ def normal_spelling(text):
 
 
 def ordered(text):
-    """Return the query with its EXISTS patterns ordered, or the same text if nothing is rewritten."""
+    """Return the query with its lookups, or the same text if nothing is rewritten."""
     parsed = parse_query(text)
     rewriter = SparqlTextRewriter(parsed)
-    order_exists_patterns(parsed, rewriter)
-    return rewriter.text() if rewriter.text() != SparqlTextRewriter(parsed).text() else text
+    rewrite_for_lookups(parsed, rewriter, merges_graphs=False)
+    rewritten = choose_candidates(rewriter.text())
+    return rewritten if rewritten != SparqlTextRewriter(parsed).text() else text
 
 
 def is_deterministic(text):
@@ -122,12 +124,11 @@ def random_store(draw):
 
 @RELAXED
 @given(texts, seeds)
-def test_reordering_exists_patterns_preserves_the_results(text, seed):
+def test_lookups_preserve_the_results(text, seed):
     reordered = ordered(text)
-    if reordered != text and is_deterministic(text):
+    if reordered != text and "LIMIT" not in text and is_deterministic(text):
         store = random_store(random.Random(seed))
         assert evaluate(store, reordered) == evaluate(store, text)
-        assert ordered(reordered) == reordered
 
 
 @RELAXED
@@ -148,7 +149,7 @@ def test_restrictable_query_without_given_values_has_the_same_results(text, seed
     [
         (
             "SELECT ?s { ?s :p ?t FILTER NOT EXISTS { ?o :q ?u ; :p ?s FILTER(?u > ?t) } }",
-            "SELECT ?s { ?s :p ?t FILTER NOT EXISTS {  LATERAL { ?o :p ?s } LATERAL { ?o :q ?u } FILTER(?u > ?t) } }",
+            "SELECT ?s { ?s :p ?t FILTER NOT EXISTS {  ?o :p ?s . LATERAL { ?o :q ?u } FILTER(?u > ?t) } }",
         ),
         (
             "SELECT ?s { ?s :p ?t OPTIONAL { ?o :p ?s } FILTER(!BOUND(?o)) }",

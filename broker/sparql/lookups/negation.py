@@ -1,0 +1,88 @@
+"""The negation of SPARQL 1.0, for which Oxigraph computes all solutions of an OPTIONAL only to drop the row."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
+from triplewire.broker.sparql.tree import (
+    Exists,
+    Filter,
+    FunctionCall,
+    GroupElement,
+    OptionalPattern,
+    Select,
+    TriplesBlock,
+    UnaryOperation,
+    Variable,
+    path_always_matches_quad,
+    variables_of_triple,
+)
+
+
+def rewrite_negations(
+    elements: list[GroupElement], parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter
+) -> list[GroupElement]:
+    """Write `OPTIONAL { P } FILTER(!BOUND(?x))` as `FILTER NOT EXISTS { P }`, and return the group's new elements."""
+    for optional, condition in list(_find_optional_not_bound_pairs(elements, parsed)):
+        rewriter.replace(optional.keyword_offset, optional.keyword_offset + 1, "FILTER NOT EXISTS")
+        separator = "FILTER ( true )" if condition.follows_triples_without_dot else ""
+        rewriter.replace(condition.start_offset, condition.end_offset, separator)
+        group = optional.group_pattern
+        negation = Exists(group, is_negated=True, start_offset=group.start_offset, end_offset=group.end_offset)
+        elements = [
+            Filter(negation) if element is optional else element for element in elements if element is not condition
+        ]
+    return elements
+
+
+def _find_optional_not_bound_pairs(
+    elements: Sequence[GroupElement], parsed: ParsedSparql[Select]
+) -> Iterator[tuple[OptionalPattern, Filter]]:
+    """Find the pairs `OPTIONAL { P } FILTER(!BOUND(?x))` of a group that mean `FILTER NOT EXISTS { P }`."""
+    for condition in elements:
+        match condition:
+            case Filter(UnaryOperation("!", FunctionCall("BOUND", [Variable(name)]))):
+                bound_before: set[str] = set()
+                for element in elements:
+                    if isinstance(element, TriplesBlock):
+                        bound_before.update(*map(variables_of_triple, element.triple_patterns))
+                    elif isinstance(element, OptionalPattern) and _is_equivalent_to_not_exists(
+                        element, condition, name, bound_before, parsed
+                    ):
+                        yield element, condition
+                        break
+
+
+def _is_equivalent_to_not_exists(
+    optional: OptionalPattern,
+    condition: Filter,
+    name: str,
+    bound_before: set[str],
+    parsed: ParsedSparql[Select],
+) -> bool:
+    """Check that `OPTIONAL { P } FILTER(!BOUND(?name))` equals `FILTER NOT EXISTS { P }` at the group's end.
+
+    Each variable of P, those of its filters included, must be bound by triples before P, or occur nowhere else.
+    """
+    bound_inside: set[str] = set()
+    mentioned: set[str] = set()
+    for element in optional.group_pattern.elements:
+        if isinstance(element, TriplesBlock) and all(
+            path_always_matches_quad(path) for _, path, _ in element.triple_patterns
+        ):
+            bound_inside.update(*map(variables_of_triple, element.triple_patterns))
+        elif isinstance(element, Filter) and not element.expression.exists_patterns:
+            mentioned |= element.expression.variables
+        else:
+            return False
+    private = (bound_inside | mentioned) - bound_before
+    spans = (
+        (optional.keyword_offset, optional.group_pattern.end_offset),
+        (condition.start_offset, condition.end_offset),
+    )
+    return name in bound_inside - bound_before and all(
+        any(start <= token.start_offset < end for start, end in spans)
+        for token in parsed.variable_tokens
+        if token.text[1:] in private
+    )

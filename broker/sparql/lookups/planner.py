@@ -1,0 +1,353 @@
+"""The walk through a query that decides where its patterns become lookups. The package's docstring has the terms."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
+from triplewire.broker.sparql.tree import (
+    Bind,
+    Expression,
+    Filter,
+    GroupElement,
+    GroupGraphPattern,
+    Minus,
+    NamedGraphPattern,
+    OptionalPattern,
+    PredicatePath,
+    Select,
+    SubSelect,
+    SyntaxExtension,
+    Triple,
+    TriplesBlock,
+    UnionPattern,
+    Values,
+    calls_volatile_function,
+    match_count_depends_on_bindings,
+    variables_in_scope,
+    walk,
+)
+from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
+from triplewire.broker.sparql.workarounds.patterns import (
+    replace_basic_graph_pattern,
+    reuses_blank_node_label,
+)
+
+from .chains import can_chain, can_look_up, find_graph_nodes, format_chain, list_variables, split_into_components
+from .negation import rewrite_negations
+from .rarest_constant import format_candidates
+from .scopes import can_lift, list_inner_groups
+from .seeds import find_seed
+from .starts import Starts, list_joined_triples
+
+# Beyond this, the nested LATERALs could take Oxigraph longer to plan than the guard allows for the original text.
+_MAX_ELEMENTS_FOR_LIFTING = 100
+
+
+class JoinOrderedQuery(NamedTuple):
+    """A query rewritten so that its joins start from the variables whose values the caller will supply.
+
+    `accepts_values_block` says that their values can be given by a VALUES block at the start of the WHERE clause.
+    Otherwise the query has VALUES of its own for one of them, and they must be given as substitutions.
+    """
+
+    sparql: str
+    accepts_values_block: bool
+
+
+def rewrite_for_lookups(parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, *, merges_graphs: bool) -> None:
+    """Rewrite a query so that its joins start from what is known. Call this before all other rewrites.
+
+    `merges_graphs` says that the default graph is the merge of several graphs. The caller must pass the resulting text
+    to `rarest_constant.choose_candidates`.
+    """
+    if _can_rewrite(parsed):
+        _LookupPlanner(parsed, rewriter, merges_graphs=merges_graphs).plan_select(parsed.syntax_tree, _Scope())
+
+
+def rewrite_for_given_variables(parsed: ParsedSparql[Select], given: Collection[str]) -> JoinOrderedQuery | None:
+    """Reorder a query's joins to start from the `given` variables, whose values the caller will supply.
+
+    Return None if the query must stay as it is.
+    """
+    if not _can_rewrite(parsed):
+        return None
+    select = parsed.syntax_tree
+    rewriter = SparqlTextRewriter(parsed)
+    planner = _LookupPlanner(parsed, rewriter)
+    planner.plan_select(select, _Scope(frozenset(given)))
+    rewriter.enclose_content(select.written_where, "LATERAL {", "}")
+    return JoinOrderedQuery(rewriter.text(), planner.values_block_variables.isdisjoint(given))
+
+
+def _can_rewrite(parsed: ParsedSparql[Select]) -> bool:
+    select = parsed.syntax_tree
+    return bool(select.where_end_offset) and not (
+        select.is_construct_where
+        or parsed.syntax_extensions & {SyntaxExtension.LATERAL, SyntaxExtension.REIFIER}
+        or reuses_blank_node_label(select)  # Oxigraph must see that, and refuse the query
+    )
+
+
+def _allows_lifting(select: Select) -> bool:
+    """Check that a query is of ordinary size, and that its results do not depend on Oxigraph's plan."""
+    element_count = 0
+    for node in walk(select):
+        match node:
+            case GroupGraphPattern(elements):
+                element_count += len(elements)
+            case Filter() if calls_volatile_function(node):
+                return False
+            case TriplesBlock(triples) if any(match_count_depends_on_bindings(path) for _, path, _ in triples):
+                return False
+    return element_count <= _MAX_ELEMENTS_FOR_LIFTING
+
+
+class _Scope(NamedTuple):
+    """The circumstances in which a group is evaluated.
+
+    Attributes:
+        given: The variables that have values from outside, or None if the group is evaluated on its own.
+        starts: In that case, the starts. None if Oxigraph may itself evaluate the group for each outer solution.
+        is_in_exists: Whether only the existence of a solution matters.
+        is_in_variable_graph: Whether the group is inside `GRAPH ?g`.
+        shows_all_variables: Whether a new or a removed variable would change the results, as with `SELECT *`.
+    """
+
+    given: frozenset[str] | None = None
+    starts: Starts | None = None
+    is_in_exists: bool = False
+    is_in_variable_graph: bool = False
+    shows_all_variables: bool = False
+
+
+@dataclass(slots=True)
+class _Variables:
+    """The variables after some elements of a group.
+
+    Attributes:
+        possible: Those that the elements can bind.
+        bound: Those that are given, or that the elements usually bind.
+        known: Those whose values are worth looking up.
+        computed: Those from a BIND, which Oxigraph's planner takes for unbound.
+    """
+
+    possible: set[str]
+    bound: set[str]
+    known: set[str]
+    computed: set[str]
+
+    def add_known(self, names: Collection[str]) -> None:
+        self.possible.update(names)
+        self.bound.update(names)
+        self.known.update(names)
+
+
+class _LookupPlanner:
+    """A visitor of a query's syntax tree that edits the query's text.
+
+    Attributes:
+        values_block_variables: The variables for which the translated query has VALUES.
+    """
+
+    def __init__(
+        self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, *, merges_graphs: bool = False
+    ) -> None:
+        self.values_block_variables: set[str] = set()
+        self._parsed = parsed
+        self._rewriter = rewriter
+        self._merges_graphs = merges_graphs
+        self._allows_lifting = _allows_lifting(parsed.syntax_tree)
+        self._moved_block_offsets: set[int] = set()
+        # A blank node cannot occur in two groups, but a variable can.
+        names = unused_variable_names("blank", parsed.variable_names())
+        self._variable_by_blank_node: dict[str, str] = defaultdict(lambda: f"?{next(names)}")
+
+    def plan_select(self, select: Select, scope: _Scope) -> set[str]:
+        """Rewrite a query or a subquery, and return the variables that it binds."""
+        where = select.written_where
+        trailing = select.where.elements[1:] if select.has_trailing_values else []
+        self.values_block_variables.update(*map(variables_in_scope, trailing))
+        inner = scope._replace(is_in_exists=False, shows_all_variables=select.star_text_span is not None)
+        # A trailing VALUES applies after grouping, and the workaround for merged graphs would drop its repeated rows.
+        movable = [] if select.is_aggregate or self._merges_graphs else trailing
+        bound = self._plan_group(where, self._find_starts(where, inner), movable).bound
+        for expression in select.expressions_outside_where:
+            self._plan_expression(expression, scope, bound)
+        return {column.variable for column in select.columns} or bound
+
+    def _find_starts(self, group: GroupGraphPattern, scope: _Scope) -> _Scope:
+        """Return the scope for a group that is not joined with outer patterns."""
+        return scope._replace(starts=Starts(group) if scope.given is None and self._allows_lifting else None)
+
+    def _plan_expression(self, expression: Expression, scope: _Scope, bound: AbstractSet[str]) -> None:
+        for group in expression.exists_patterns:
+            self._plan_group(group, scope._replace(given=frozenset(bound), starts=None, is_in_exists=True))
+
+    def _plan_group(self, group: GroupGraphPattern, scope: _Scope, trailing: Sequence[GroupElement] = ()) -> _Variables:
+        elements = group.elements
+        offsets = [*group.element_start_offsets, group.end_offset - 1]
+        spans = {id(element): (offsets[number], offsets[number + 1]) for number, element in enumerate(elements)}
+        if not (scope.shows_all_variables or scope.is_in_variable_graph):
+            elements = rewrite_negations(elements, self._parsed, self._rewriter)
+        filters = [element for element in elements if isinstance(element, Filter)]
+        steps = _list_steps(elements)
+        variables = _Variables(set(), set(scope.given or ()), set(scope.given or ()), set())
+        for number, step in enumerate(steps):
+            span = spans[id(step[0])]
+            is_first = not number
+            if scope.starts is not None:
+                rest = [*(element for later in steps[number + 1 :] for element in later), *filters, *trailing]
+                is_first &= not self._insert_seed(span[0], step, rest, scope.starts, variables)
+            if blocks := [element for element in step if isinstance(element, TriplesBlock)]:
+                self._plan_triples(blocks, scope, variables, is_first=is_first)
+            elif not is_first and self._should_lift(step[0], scope, variables):
+                self._rewriter.insert_between(span[0], "LATERAL {")
+                self._rewriter.insert_between(span[1], "}")
+                self._plan_element(step[0], scope._replace(given=frozenset(variables.bound), starts=None), variables)
+            else:
+                self._plan_element(step[0], scope, variables)
+            variables.possible.update(*map(variables_in_scope, step))
+        for condition in filters:
+            self._plan_expression(condition.expression, scope, variables.bound)
+        return variables
+
+    def _insert_seed(
+        self, offset: int, step: list[GroupElement], rest: list[GroupElement], starts: Starts, variables: _Variables
+    ) -> bool:
+        """Put a seed before a step that no earlier step leads to, and return whether there is one."""
+        if any(variables.possible & variables_in_scope(element) for element in step):
+            return False
+        rest = [
+            item for item in rest if not (isinstance(item, Values) and item.start_offset in self._moved_block_offsets)
+        ]
+        seed = find_seed(step, rest, starts, self._rewriter)
+        if seed is None:
+            return False
+        self._rewriter.insert_between(offset, seed.text)
+        if (block := seed.moved_block) is not None:
+            self._moved_block_offsets.add(block.start_offset)
+            self._rewriter.replace(block.start_offset, block.end_offset, "VALUES ( ) { ( ) }")
+        variables.add_known(seed.variables)
+        return True
+
+    def _should_lift(self, element: GroupElement, scope: _Scope, variables: _Variables) -> bool:
+        if not self._allows_lifting or (scope.given is None and scope.starts is None):
+            return False
+        match element:
+            case OptionalPattern(GroupGraphPattern([TriplesBlock([(str(subject), PredicatePath(), _)])])):
+                if subject in variables.bound - variables.computed and not scope.is_in_exists:
+                    return False  # Oxigraph looks this up itself
+        return _has_only_lookups(element, variables.known) and can_lift(element, variables.possible)
+
+    def _plan_element(self, element: GroupElement, scope: _Scope, variables: _Variables) -> None:
+        """Rewrite the inside of an element other than triples, and add its variables."""
+        match element:
+            case OptionalPattern(group):
+                if scope.given is not None and not scope.is_in_exists:
+                    scope = scope._replace(given=frozenset(variables.bound))
+                is_joined = scope.starts is None or bool(variables.possible & variables_in_scope(group))
+                inner = scope._replace(starts=None) if is_joined else self._find_starts(group, scope)
+                self._plan_group(group, inner)
+            case Minus(group):
+                self._plan_group(group, self._find_starts(group, scope))
+            case UnionPattern() | NamedGraphPattern():
+                if isinstance(element, NamedGraphPattern):
+                    scope = scope._replace(is_in_variable_graph=isinstance(element.graph_name, str))
+                if variables.known & list_variables(list_joined_triples([element])):
+                    scope = scope._replace(starts=None)
+                branches = [self._plan_group(group, scope) for group in list_inner_groups(element)]
+                variables.bound |= set.intersection(*[branch.bound for branch in branches])
+                variables.known |= set.intersection(*[branch.known for branch in branches])
+                variables.computed.update(*[branch.computed for branch in branches])
+            case SubSelect(select):
+                self._plan_sub_select(select, scope, variables)
+            case Bind(expression, name):
+                self._plan_expression(expression, scope, variables.bound)
+                variables.add_known({name})
+                variables.computed.add(name)
+            case Values(names, always_bound):
+                self.values_block_variables |= names
+                variables.add_known(always_bound)
+
+    def _plan_sub_select(self, select: Select, scope: _Scope, variables: _Variables) -> None:
+        if scope.given is not None and not select.star_text_span:
+            plain_columns = {column.variable for column in select.columns if column.expression is None}
+            scope = scope._replace(given=scope.given & plain_columns)
+        columns = self.plan_select(select, scope)
+        variables.bound |= columns
+        if select.limit is not None:
+            variables.known |= columns
+
+    def _plan_triples(
+        self, blocks: list[TriplesBlock], scope: _Scope, variables: _Variables, *, is_first: bool
+    ) -> None:
+        """Rewrite triple patterns that only FILTERs separate, and add their variables."""
+        triples = list(list_joined_triples(blocks))
+        nodes = find_graph_nodes(triples)
+        if paths := [triple for triple in triples if may_match_absent_constant(triple, nodes)]:
+            # The translation will put VALUES for their variables into the place of these patterns.
+            self.values_block_variables |= set() if scope.is_in_exists else list_variables(paths)
+        elif text := self._format_chains(triples, scope, variables, is_first=is_first):
+            replace_basic_graph_pattern(blocks, text, self._rewriter)
+        for component in split_into_components(triples):
+            names = list_variables(component)
+            starts = [triple for triple in component if triple in (scope.starts or ())]
+            if names.isdisjoint(variables.bound) and not self._merges_graphs:
+                self._rewriter.insert_between(blocks[0].start_offset, format_candidates(starts))
+            if starts or names & variables.known:
+                variables.known |= names
+            variables.bound |= names
+
+    def _format_chains(self, triples: list[Triple], scope: _Scope, variables: _Variables, *, is_first: bool) -> str:
+        """Write triple patterns as chains, or return an empty text if they are better left as they are."""
+        is_lookup = self._allows_lifting and not is_first and can_look_up(triples, variables.known)
+        if scope.given is None and (scope.starts is None or not is_lookup):
+            return ""
+        has_blank_nodes = any(name.startswith("_:") for name in list_variables(triples))
+        if has_blank_nodes and scope.shows_all_variables and not scope.is_in_exists:
+            return ""
+        if not can_chain(triples, variables.possible.difference(scope.given or ()), is_in_exists=scope.is_in_exists):
+            return ""
+        format_blank_node = self._variable_by_blank_node.__getitem__
+        # EXISTS can test each component separately.
+        is_split = scope.is_in_exists and not is_lookup
+        components = split_into_components(triples, scope.given or set()) if is_split else [triples]
+        if len(components) == len(triples) and not is_lookup:
+            return ""
+        if len(components) == 1:
+            return format_chain(triples, variables.bound, format_blank_node, is_first=is_first)
+        chains = [
+            format_chain(component, variables.bound, format_blank_node, is_first=True) for component in components
+        ]
+        return " ".join(f"{{ {chain} }}" for chain in chains)
+
+
+def _list_steps(elements: Iterable[GroupElement]) -> list[list[GroupElement]]:
+    """List the elements of a group without its FILTERs. Consecutive blocks of triples are one step."""
+    steps: list[list[GroupElement]] = []
+    for element in elements:
+        if isinstance(element, TriplesBlock) and steps and isinstance(steps[-1][0], TriplesBlock):
+            steps[-1].append(element)
+        elif not isinstance(element, Filter):
+            steps.append([element])
+    return steps
+
+
+def _has_only_lookups(parent: GroupElement, known: AbstractSet[str]) -> bool:
+    """Check that an element has inner groups, and that known variables lead to all their patterns in turn."""
+    groups = list_inner_groups(parent)
+    for group in groups:
+        names = set(known)
+        steps = [step for step in _list_steps(group.elements) if not isinstance(step[0], Bind | Values)]
+        for step in steps:
+            triples = list(list_joined_triples(step))
+            is_triples = isinstance(step[0], TriplesBlock)
+            if not (can_look_up(triples, names) if is_triples else _has_only_lookups(step[0], names)):
+                return False
+            names |= list_variables(triples)
+    return bool(groups)

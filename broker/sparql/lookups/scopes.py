@@ -1,0 +1,98 @@
+"""The conditions under which a pattern may see variables that SPARQL hides from it.
+
+SPARQL evaluates an inner group on its own, and joins it afterwards. In a LATERAL, the group sees the outer solution
+from its start. That makes no difference to triple patterns. A FILTER, a BIND or an OPTIONAL gives the same results if
+the group has by then bound each outer variable that the element mentions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set as AbstractSet
+
+from triplewire.broker.sparql.tree import (
+    Bind,
+    Filter,
+    GroupElement,
+    GroupGraphPattern,
+    Minus,
+    NamedGraphPattern,
+    OptionalPattern,
+    Select,
+    Service,
+    SubSelect,
+    TreeNode,
+    TriplesBlock,
+    UnionPattern,
+    Values,
+    Variable,
+    calls_volatile_function,
+    children_of,
+    path_always_matches_quad,
+    variables_in_scope,
+    walk,
+)
+
+from .chains import list_variables
+
+
+def list_inner_groups(element: GroupElement) -> list[GroupGraphPattern]:
+    """Return the groups of an OPTIONAL, a GRAPH or a UNION, and none for other elements."""
+    if isinstance(element, UnionPattern):
+        return element.branches
+    return [element.group_pattern] if isinstance(element, OptionalPattern | NamedGraphPattern) else []
+
+
+def list_required_variables(node: TreeNode) -> set[str]:
+    """Return the variables that each solution of a pattern takes from a quad."""
+    match node:
+        case TriplesBlock(triples):
+            return list_variables(triple for triple in triples if path_always_matches_quad(triple[1]))
+        case GroupGraphPattern() | NamedGraphPattern():
+            return set[str]().union(*map(list_required_variables, children_of(node)))
+        case UnionPattern(branches):
+            return set.intersection(*map(list_required_variables, branches))
+    return set()
+
+
+def list_mentioned_variables(root: TreeNode) -> set[str]:
+    """Return the variables that occur in the patterns and expressions below a node."""
+    names: set[str] = set()
+    for node in walk(root):
+        match node:
+            case Variable(name) | NamedGraphPattern(str(name)):
+                names.add(name)
+            case Service(variables):
+                names |= variables
+            case TriplesBlock() | Bind() | Values() | Select():
+                names |= variables_in_scope(node)
+    return names
+
+
+def can_lift(element: GroupElement, outer: AbstractSet[str]) -> bool:
+    """Check that an element gives the same results in a LATERAL, after elements that can bind the `outer` variables."""
+    for node in walk(element):
+        match node:
+            case Minus() | SubSelect() | Service():
+                return False
+            case TriplesBlock(triples) if not all(path_always_matches_quad(path) for _, path, _ in triples):
+                return False
+            case Bind() | Values() if not outer.isdisjoint(variables_in_scope(node)):
+                return False  # Oxigraph refuses this in a LATERAL
+    return not calls_volatile_function(element) and _ignores_outer_variables(element, outer)
+
+
+def _ignores_outer_variables(parent: GroupElement, outer: AbstractSet[str]) -> bool:
+    for group in list_inner_groups(parent):
+        unbound = set(outer)
+        for element in group.elements:
+            if isinstance(element, OptionalPattern | Bind) and unbound & list_mentioned_variables(element):
+                return False
+            if not _ignores_outer_variables(element, outer):
+                return False
+            unbound -= list_required_variables(element)
+        # The filters of an OPTIONAL see the solution on its left anyway.
+        if not isinstance(parent, OptionalPattern) and any(
+            isinstance(element, Filter) and unbound & list_mentioned_variables(element) for element in group.elements
+        ):
+            return False
+    return True

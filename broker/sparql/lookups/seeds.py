@@ -1,0 +1,95 @@
+"""Seeds: the values that a group allows for a variable, written before the patterns that would list all its values.
+
+    ?s :value ?v FILTER(?s = :s7)                         VALUES ?s { :s7 } ?s :value ?v FILTER(?s = :s7)
+    ?s :value ?v OPTIONAL { … } VALUES ?s { :s7 }         VALUES ?s { :s7 } ?s :value ?v OPTIONAL { … }
+
+Both are exact because the patterns bind the variable in each solution, and no later element can change it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from typing import NamedTuple
+
+from triplewire.broker.sparql.parser import SparqlTextRewriter
+from triplewire.broker.sparql.tree import (
+    BinaryOperationChain,
+    Constant,
+    Expression,
+    Filter,
+    FunctionCall,
+    GroupElement,
+    Term,
+    TermKind,
+    Values,
+    Variable,
+    calls_volatile_function,
+)
+
+from .scopes import list_mentioned_variables, list_required_variables
+from .starts import Starts, Strength, list_joined_triples, measure_strength
+
+
+class Seed(NamedTuple):
+    """The text of a seed, its variables, and the VALUES block that it replaces, if any."""
+
+    text: str
+    variables: frozenset[str]
+    moved_block: Values | None = None
+
+
+def find_seed(
+    targets: Sequence[GroupElement], rest: Sequence[GroupElement], starts: Starts, rewriter: SparqlTextRewriter
+) -> Seed | None:
+    """Return a seed that is a better start for the joined elements `targets` than any constant, if there is one.
+
+    `rest` has the elements that apply to their solutions afterwards, in the order of evaluation.
+    """
+    required = set[str]().union(*map(list_required_variables, targets))
+    triples = list(list_joined_triples(targets))
+
+    def measure_gain(variables: AbstractSet[str]) -> int:
+        strength = max((measure_strength(triple, variables.__contains__) for triple in triples), default=Strength.NONE)
+        return strength - starts.get_strength(variables) if strength else -1
+
+    for position, element in enumerate(rest):
+        if isinstance(element, Filter):
+            for name, constants in _list_equalities(element.expression):
+                if name in required and measure_gain({name}) > 0:
+                    return Seed(_format_distinct_values(name, constants), frozenset({name}))
+        elif isinstance(element, Values):
+            gain = measure_gain(element.always_bound_variables & required)
+            # Rows of several columns are data about things. One column may as well list kinds of things.
+            is_better = gain > 0 or (gain == 0 and len(element.variables) > 1)
+            if is_better and all(_can_pass(other, element.variables - required) for other in rest[:position]):
+                return Seed(rewriter.text_between(element.start_offset, element.end_offset), element.variables, element)
+    return None
+
+
+def _can_pass(element: GroupElement, new_variables: AbstractSet[str]) -> bool:
+    """Check that an element gives the same results if more rows with further variables reach it."""
+    return new_variables.isdisjoint(list_mentioned_variables(element)) and not calls_volatile_function(element)
+
+
+def _list_equalities(condition: Expression) -> Iterator[tuple[str, list[Constant]]]:
+    """Yield the variables that must be one of some terms for a condition to hold, each with those terms."""
+    for conjunct in condition.conjuncts():
+        match conjunct:
+            case (
+                BinaryOperationChain(["="], [Variable(name), *others] | [*others, Variable(name)])
+                | FunctionCall("SAMETERM", [*others, Variable(name)])
+                | FunctionCall("SAMETERM" | "IN", [Variable(name), *others])
+            ):
+                constants = [other.constant for other in others if isinstance(other, Term)]
+                if 0 < len(constants) == len(others) and all(map(_equals_only_itself, constants)):
+                    yield name, constants
+
+
+def _equals_only_itself(constant: Constant) -> bool:
+    return constant.kind in {TermKind.IRI, TermKind.STRING} and not constant.language_or_datatype_suffix
+
+
+def _format_distinct_values(name: str, constants: Sequence[Constant]) -> str:
+    text = f"VALUES ?{name} {{ {' '.join(constant.text for constant in constants)} }}"
+    return text if len(constants) == 1 else f"{{ SELECT DISTINCT ?{name} {{ {text} }} }}"

@@ -1,0 +1,136 @@
+"""Lookups together with the workarounds: the same solutions as without them, from a few of the store's quads."""
+
+import random
+import re
+from collections import Counter
+from unittest import mock
+
+import pytest
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Store
+from support.examples import slow_after
+
+from triplewire.broker.sparql import translation
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.update.operations import UpdateOperationParser
+from triplewire.broker.update.plan import UpdateDeltaBuilder, WhereClauseSolvers
+
+G, H = NamedNode("urn:g"), NamedNode("urn:h")
+# The whole dataset, a merged default graph, and what a client with restricted rights may read.
+DATASETS = [{}, {}, {"default_graph": [G, H]}, {"default_graph": [DefaultGraph()], "named_graphs": [G]}]
+# A capital letter is replaced by one of its choices, and `#` by a new number.
+GRAMMAR = {
+    "N": [":a", ":b", ":c"],
+    "C": ["N", "N", "1", "'x'"],
+    "V": ["?s", "?s", "?t", "?u", "?v"],
+    "S": ["?s", "?s", "?s", "?s", "?t", "?t", "?u", "N"],
+    "P": [*[":p", ":q", "a"] * 8, "?p", ":p*", ":p+", ":p/:q", "^:q", "(:p|:q)"],
+    "O": [*["?t", "?u", "?v", "C"] * 3, "[]", ":absent"],
+    "T": ["S P O .", "S P O .", "S P O ; P O .", "S P O . S P O ."],
+    "G": [":g", ":g", ":h", "?g", "?g", ":absent"],
+    "F": ["!BOUND(V)", "BOUND(V)", "V != V", "V = C", "C = V && V != C", "V IN (C, C, C)", "sameTerm(V, C)"],
+    "D": ["VALUES V { C C C }", "VALUES (?s ?v) { (N C) (N UNDEF) }", "VALUES (?s ?w) { (N 1) (N 1) }"],
+    "I": [*["T"] * 6, *["T E"] * 3, "E", "E T", "T E E"],
+    "E": [
+        *["T", "OPTIONAL { I }", "OPTIONAL { I }", "GRAPH G { I }", "FILTER(F)"] * 3,
+        *["D", "D", "{ I }", "{ I } UNION { I }", "MINUS { I }", "?s :p ?t FILTER NOT EXISTS { ?s P ?x ; P ?t }"],
+        *["BIND(COALESCE(V, 0) AS ?b#)", "BIND(C AS ?w)", "{ SELECT ?s ?t { I } LIMIT 100000 }"],
+    ],
+    "A": [
+        "BIND(IRI(STR(N)) AS ?s)",
+        "BIND(1/0 AS ?s)",
+        "?t :p ?u BIND(?u AS ?s)",
+        "?s P C .",
+        "?s :p C ; :q C .",
+        "D",
+        "T",
+        "T",
+    ],
+    "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E"],
+    # Oxigraph may show outer variables to an EXISTS in an inner group, so only the outermost group has arbitrary ones.
+    "Q": ["{ W }", "{ W }", "{ A FILTER EXISTS { I E } }", "{ W } D"],
+}
+
+
+def expand_names(text):
+    return re.sub(r"(?<!urn):(\w+)", r"<urn:\1>", text)
+
+
+def generate(rng, text):
+    text = re.sub(r"\b[A-Z]\b", lambda match: generate(rng, rng.choice(GRAMMAR[match[0]])), text)
+    return expand_names(text)
+
+
+def evaluate(store, where, dataset):
+    try:
+        rows = run_translated_query(store, f"SELECT ?s ?t ?u ?v ?w ?p ?g ?b0 ?b1 {where}", dataset)
+    except SyntaxError:
+        return None
+    return Counter(map(tuple, rows))
+
+
+def translate_without_lookups(where, merges_graphs):
+    with mock.patch.multiple(
+        translation, rewrite_for_lookups=lambda *_, **__: None, split_into_shape_and_constants=lambda *_: None
+    ):
+        return translation.translate_pattern_for_oxigraph(where, merges_graphs=merges_graphs)
+
+
+@pytest.mark.parametrize("seed", slow_after(2, range(30)))
+def test_lookups_do_not_change_the_solutions(seed):
+    rng, store, compared_count = random.Random(seed), Store(), 0
+    triples = "N :p C . N :q C . N a N . " * 5
+    store.update(generate(rng, f"INSERT DATA {{ {triples} GRAPH :g {{ {triples} }} GRAPH :h {{ {triples} }} }}"))
+    for _ in range(200):
+        where = generate(rng, "Q")
+        for number in range(where.count("#")):
+            where = where.replace("#", str(number), 1)
+        dataset = rng.choice(DATASETS)
+        merges_graphs = len(dataset.get("default_graph", ())) > 1
+        plain = translate_without_lookups(where, merges_graphs)
+        rewritten = translation.translate_pattern_for_oxigraph(
+            where, merges_graphs=merges_graphs, count_matches=lambda *_: rng.randrange(3)
+        )
+        if rewritten != plain and len(where) < 600:
+            expected = evaluate(store, plain, dataset)
+            assert evaluate(store, rewritten, dataset) == expected, where
+            compared_count += bool(expected)
+    assert compared_count > 10
+
+
+@pytest.fixture(scope="module")
+def sensors():
+    store = Store()
+    triples = " ".join(f":s{n} a :Sensor ; :kind 'meter' ; :id 'S{n}' ; :v {n} ; :t 0 ." for n in range(50))
+    store.update(expand_names(f"INSERT DATA {{ {triples} GRAPH :g {{ {triples} }} }}"))
+    return store
+
+
+@pytest.mark.parametrize("graph", ["%s", "GRAPH :g { %s }", "GRAPH ?g { %s }"])
+@pytest.mark.parametrize(
+    "where",
+    [
+        "?s :id 'S7' OPTIONAL { ?s :v ?v ; :t ?t FILTER(:read(?v)) }",
+        "?s :id 'S7' OPTIONAL { GRAPH :g { ?s :v ?v ; :t ?t } FILTER(:read(?v)) }",
+        "?s :id 'S7' GRAPH :g { ?s a :Sensor OPTIONAL { ?s :v ?v ; :t ?t FILTER(:read(?v)) } }",
+        "BIND(IRI('urn:s7') AS ?s) ?s :v ?v FILTER(:read(?v))",
+        "BIND(IRI('urn:s7') AS ?s) OPTIONAL { ?s :v ?v FILTER(:read(?v)) }",
+        "?s :v ?v OPTIONAL { ?s :t ?t } FILTER(:read(?v)) VALUES (?s ?w) { (:s7 1) }",
+        "?s :v ?v ; :id ?id FILTER(:read(?v)) FILTER(?id = 'S7')",
+        "?s :v ?v ; :id ?id FILTER(:read(?v)) FILTER(?id IN ('S7', 'S7', 'none'))",
+        "?s a :Sensor ; :kind 'meter' ; :id 'S7' ; :v ?v FILTER(:read(?s))",
+    ],
+)
+def test_update_of_one_sensor_reads_no_other(sensors, graph, where):
+    """Oxigraph moves the filter to the first pattern that binds its variable, so the function sees any scan."""
+    terms = set()
+
+    def solve(sparql, options):
+        functions = {NamedNode("urn:read"): lambda term: terms.add(term) or Literal(True)}
+        return run_translated_query(sensors, sparql, {**options, "custom_functions": functions})
+
+    operations = UpdateOperationParser({"": "urn:"}, "urn:").parse(f"DELETE {{ ?s :v ?v }} WHERE {{ {graph % where} }}")
+    delta = UpdateDeltaBuilder(
+        sensors, "", operations, "urn:", solvers=WhereClauseSolvers(solve, solve)
+    ).compute_delta()
+    assert [quad.object for quad in delta.deleted] == [Literal(7)]
+    assert len(terms) == 1
