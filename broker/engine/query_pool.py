@@ -22,6 +22,7 @@ from triplewire.broker.telemetry import metrics
 
 from .counters import SchedulerStatistics
 from .result_stream import QueryResultStream
+from .small_queries import SmallQueryEvaluator
 
 
 class QueryThreadPool:
@@ -32,9 +33,15 @@ class QueryThreadPool:
     """
 
     def __init__(
-        self, store: Store, config: SchedulerConfig, limits: LimitsConfig, statistics: SchedulerStatistics
+        self,
+        store: Store,
+        config: SchedulerConfig,
+        limits: LimitsConfig,
+        statistics: SchedulerStatistics,
+        small_queries: SmallQueryEvaluator | None,
     ) -> None:
         self._store = store
+        self._small_queries = small_queries
         self._config = config
         self._limits = limits
         self._statistics = statistics
@@ -62,9 +69,9 @@ class QueryThreadPool:
         return stream
 
     def try_query_on_event_loop(self, query: Query) -> Bindings | None:
-        """Evaluate a simple lookup query without a thread. Return None for other queries, or if the store is busy."""
+        """Evaluate a small query without a thread. Return None for other queries, or if the store is busy."""
         started_at = time.monotonic()
-        results = self._store.answer_query_by_index_lookup(query)
+        results = None if self._small_queries is None else self._small_queries.try_evaluate(query)
         if results is not None:
             self._statistics.query_count += 1
             metrics.QUERY_DURATION_HISTOGRAM.observe(time.monotonic() - started_at)

@@ -56,6 +56,7 @@ from .query_pool import QueryThreadPool
 from .result_stream import QueryResultStream
 from .resumable import LostConnectionRegistry, SendQueue
 from .send_queues import SendQueueRegistry
+from .small_queries import SmallQueryEvaluator
 from .write_queue import WriteQueue
 
 log = logging.getLogger("triplewire.broker.scheduler")
@@ -71,19 +72,27 @@ class Scheduler:
         store: The store that the core writes to, and that queries read.
         config: The numbers of threads, the sizes of the queues, and the timeouts.
         limits: The limits on connections, queries and resumable subscriptions.
+        small_queries: The evaluator for `try_query_inline`.
 
     Attributes:
         statistics: Counters of requests and notifications.
         lost_connections: The disconnected subscribers that can still resume.
     """
 
-    def __init__(self, core: RequestExecutor, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
+    def __init__(
+        self,
+        core: RequestExecutor,
+        store: Store,
+        config: SchedulerConfig,
+        limits: LimitsConfig,
+        small_queries: SmallQueryEvaluator | None = None,
+    ) -> None:
         self._core = core
         self.statistics = SchedulerStatistics()
         self.lost_connections = LostConnectionRegistry(limits, asyncio.get_running_loop(), self._end_expired_subscriber)
         self._send_queues = SendQueueRegistry(limits.sockets, self.lost_connections)
         self._write_queue = WriteQueue(core, store, config, self._send_queues, self.statistics)
-        self._query_pool = QueryThreadPool(store, config, limits, self.statistics)
+        self._query_pool = QueryThreadPool(store, config, limits, self.statistics, small_queries)
         self.queue_wait_histogram = self._write_queue.core_thread.queue_wait_histogram
         self.work_duration_histogram = self._write_queue.core_thread.work_duration_histogram
         self.update_latency_histogram = self._write_queue.update_latency_histogram
@@ -239,7 +248,7 @@ class Scheduler:
         return await self._query_pool.run_query(query, choose_format, compress=compress)
 
     def try_query_inline(self, query: Query) -> Bindings | None:
-        """Evaluate a simple lookup query on the event loop. Return None for other queries, or if the store is busy."""
+        """Evaluate a small query on the event loop. Return None for other queries, or if the store is busy."""
         return None if self._is_closing else self._query_pool.try_query_on_event_loop(query)
 
     async def check_graph_exists(self, graph: str) -> bool:

@@ -200,10 +200,6 @@ class EndpointStore:
         )
         return read_bindings(response, form, self._limits, timeout_s)
 
-    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
-        """Return None, because a remote store has no local index to look quads up in."""
-        return None
-
     def write_query_results(self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink) -> None:
         """Evaluate a query at the endpoint, and stream its results into `sink`. Exceptions of the sink propagate.
 

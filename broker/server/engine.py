@@ -10,6 +10,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core, RequestExecutor
 from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.engine.small_queries import SmallQueryEvaluator
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.model import CoreRequestOutcome
@@ -39,15 +40,18 @@ class Engine:
         self.store = store
         self.embedded_store = store if isinstance(store, EmbeddedStore) else None
         timetable = QueryDeadlineSchedule(clock, config.scheduler.reevaluation_interval_s)
-        background = None
+        analyze = choose_query_analyzer(config, store)
+        background = small_queries = None
         max_concurrent = config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
-                analyze_query=choose_query_analyzer(config, store),
+                analyze_query=analyze,
                 timetable=timetable,
                 write_budget=None if store.query_evaluator is None else store.query_evaluator.write_budget,
             )
+            if analyze is not None and not store.dataset.is_on_disk:  # the event loop must not wait for a disk
+                small_queries = SmallQueryEvaluator(store, analyze, config.limits)
             if store.query_evaluator is not None:
                 background = BackgroundQueryCoordinator(
                     store, self.subscriptions, config.limits.query_s, max_concurrent
@@ -58,7 +62,7 @@ class Engine:
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
                 EndpointSubscriptionUnit,
-                choose_query_analyzer(config, store),
+                analyze,
                 has_exact_deltas=False,
                 timetable=timetable,
             )
@@ -70,7 +74,7 @@ class Engine:
         if isinstance(store, EmbeddedStore):
             self.core.add_write_check(partial(check_precondition, store.dataset))
         self.executor: RequestExecutor = self.core
-        self.scheduler = Scheduler(self.core, store, config.scheduler, config.limits)
+        self.scheduler = Scheduler(self.core, store, config.scheduler, config.limits, small_queries)
 
     def require_embedded_store(self) -> EmbeddedStore:
         """Return the store, for a feature whose settings exclude a remote one."""

@@ -3,9 +3,8 @@
 An update goes through the planners (`broker/update/planners.py`), which compute its delta, and the dataset
 then writes that delta. Only the core writes, because concurrent updates of an on-disk store lose data.
 
-A query is validated and translated in `_validate_query` before Oxigraph sees it. Only `answer_query_by_index_lookup`
-skips that step, because it evaluates its few patterns itself. Queries may run on any thread, and see a
-consistent snapshot.
+A query is validated and translated in `_validate_query` before Oxigraph sees it. Queries may run on any thread, and
+see a consistent snapshot.
 
 A pyoxigraph iterator aborts the process if another thread touches it. So no iterator leaves the function that
 created it: results leave as `Bindings`, or as serialized bytes that are written into a sink.
@@ -66,7 +65,6 @@ from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from .cached_view import CachedStoreView, ProtectedStoreView
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .idempotency import IdempotencyTracker
-from .prepared_queries import PreparedQueryCache
 from .protocol import (
     BeforeWriteCallback,
     CancelableResultSink,
@@ -125,7 +123,6 @@ class EmbeddedStore:
         self.sparql_config = config
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
-        self._prepared_queries = PreparedQueryCache(config)
         *self._fast_update_planners, self._general_update_planner = build_update_planners(
             config, self._limits, self.query_evaluator
         )
@@ -279,22 +276,6 @@ class EmbeddedStore:
         with translate_query_errors(validated):
             output = keep_carriage_returns(sink, format_.oxigraph_format)
             result.serialize(output, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
-
-    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
-        """Answer a small SELECT query by direct index lookups, or return None if it needs the full query engine.
-
-        Also return None if the store is busy or on disk. Any thread may call this.
-        """
-        if query.default_graphs or query.named_graphs or query.readable_graphs is not None or self.dataset.is_on_disk:
-            return None
-        if not self.store_lock.acquire(timeout=0):
-            return None
-        try:
-            return self._prepared_queries.try_answer_query(
-                query.sparql, cast("pyoxigraph.Store", CachedStoreView(self.dataset.store, self.match_quads))
-            )
-        finally:
-            self.store_lock.release()
 
     def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta:
         """Apply a SPARQL update, and return exactly the quads that it inserted and deleted.

@@ -5,6 +5,9 @@ except one ORDER BY key. Its shape is compiled to slots once (`query_slots.py`),
 in which each has a known subject or object. Each text of that shape is then evaluated as nested index lookups, without
 Oxigraph's parser and without a reader process.
 
+The dataflow's rules could answer these queries too (`engine/small_queries.py`), but a whole request then costs about
+1.4 times as much, because their tables and budget are made for larger work.
+
 This runs on the event loop, so the work is bounded. A query that exceeds the bound takes the general path, and so do
 the next queries of its shape for a while.
 """
@@ -17,12 +20,11 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any
 
-import pyoxigraph
 from pyoxigraph import NamedNode
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, Row
+from triplewire.broker.model import Bindings, QuadMatcher, Row
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.budget import SlowQueryCooldowns
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
@@ -56,14 +58,14 @@ class PreparedQueryCache:
         self._expensive_query_cooldowns = SlowQueryCooldowns()
         self._is_enabled = not config.union_default_graph
 
-    def try_answer_query(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
+    def try_answer_query(self, sparql: str, match_quads: QuadMatcher) -> Bindings | None:
         """Answer a small SELECT query by index lookups, or return None if it needs Oxigraph's query engine."""
         shaped = split_into_shape_and_constants(sparql, self._default_prologue) if self._is_enabled else None
         query = None if shaped is None else self._compile_query_shape_cached(shaped[0])
         if shaped is None or query is None or self._expensive_query_cooldowns.should_skip_attempt(query):
             return None
         try:
-            results = query.evaluate(store, shaped[1])
+            results = query.evaluate(match_quads, shaped[1])
         except ValueError:
             return None  # a constant needs Oxigraph's parser
         if results is None:
@@ -141,7 +143,7 @@ class PreparedQuery:
         sort_slot = allocator.assign_term_index(TemplateVariable(sort_key)) if sort_key else None
         return cls(allocator.build_term_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot)
 
-    def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
+    def evaluate(self, match_quads: QuadMatcher, constants: Sequence[str]) -> Bindings | None:
         """Run the query with `constants` filled in. Return its rows, or None if it needs Oxigraph's query engine.
 
         Raises:
@@ -150,7 +152,7 @@ class PreparedQuery:
         slots = self.term_table.bind_constants(constants)
         keyed_rows: list[tuple[str, Row]] = []
         try:
-            self._join_patterns(store, slots, 0, keyed_rows, _MAX_QUADS_PER_QUERY)
+            self._join_patterns(match_quads, slots, 0, keyed_rows, _MAX_QUADS_PER_QUERY)
         except _NeedsFullQueryEngineError:
             return None
         if self.sort_key_term_index is not None:
@@ -159,7 +161,7 @@ class PreparedQuery:
 
     def _join_patterns(
         self,
-        store: pyoxigraph.Store,
+        match_quads: QuadMatcher,
         slots: list[Any],
         depth: int,
         keyed_rows: list[tuple[str, Row]],
@@ -180,14 +182,14 @@ class PreparedQuery:
             return quad_budget
         pattern = self.triple_patterns[depth]
         max_quads = _MAX_QUADS_PER_QUERY if len(self.triple_patterns) == 1 else _MAX_QUADS_PER_JOIN_STEP
-        quads = pattern.find_quads(store, slots, max_quads)
+        quads = pattern.find_quads(match_quads, slots, max_quads)
         if quads is None or len(quads) > quad_budget:
             raise _NeedsFullQueryEngineError
         quad_budget -= len(quads)
         for quad in quads:
             for position, slot in pattern.unbound_variable_positions:
                 slots[slot] = quad[position]
-            quad_budget = self._join_patterns(store, slots, depth + 1, keyed_rows, quad_budget)
+            quad_budget = self._join_patterns(match_quads, slots, depth + 1, keyed_rows, quad_budget)
         for _, slot in pattern.unbound_variable_positions:
             slots[slot] = None
         return quad_budget

@@ -129,9 +129,6 @@ class Store(Protocol):
     def write_query_results(self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink) -> None:
         """Evaluate a query, and write its results into `sink` in the format that is chosen for the query's form."""
 
-    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
-        """Return the results of a query that needs only a few index lookups. Return None otherwise, or if busy."""
-
     def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta | None:
         """Apply an update atomically. Return its delta, or None if the store does not know the exact delta."""
 

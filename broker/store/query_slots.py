@@ -13,10 +13,9 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
-from triplewire.broker.model import Term
+from triplewire.broker.model import QuadMatcher, Term
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
 from triplewire.broker.update.templates import ConstantPlaceholder, TemplateTerm, TemplateVariable
 
@@ -122,14 +121,14 @@ class CompiledQuadPattern:
             raise UnsupportedPatternError
         return cls(quad_slots, tuple([(position, quad_slots[position]) for position in free_positions]))
 
-    def find_quads(self, store: pyoxigraph.Store, slots: Sequence[Any], max_quads: int) -> list[Quad] | None:
+    def find_quads(self, match_quads: QuadMatcher, slots: Sequence[Any], max_quads: int) -> list[Quad] | None:
         """Return the quads that match the pattern with its terms taken from `slots`, or None if over `max_quads`.
 
         The slots of the pattern's unbound variables must hold None.
         """
         subject, predicate, object_, graph = self.term_indexes
         try:
-            matches = store.quads_for_pattern(slots[subject], slots[predicate], slots[object_], slots[graph])
+            matches = match_quads(slots[subject], slots[predicate], slots[object_], slots[graph])
         except TypeError:  # a bound variable holds a term that can't be a subject or a predicate
             return []
         quads = list(islice(matches, max_quads + 1))

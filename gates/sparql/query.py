@@ -111,7 +111,7 @@ class QueryGate:
         await self.serve_query(request, response, await read_query(request))
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
-        """Return an operation that answers simple lookup queries without ASGI, if the client accepts JSON."""
+        """Return an operation that answers small queries without ASGI, if the client accepts JSON."""
         parse_query = _create_query_body_parser(request) if _prefers_json(request.header("accept")) else None
         if parse_query is None:
             return None

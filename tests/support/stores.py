@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from io import BytesIO
+from itertools import count
 
-from triplewire.broker.config import JournalConfig, LimitsConfig, SchedulerConfig, SparqlConfig, StoreConfig
+from triplewire.broker.config import Config, JournalConfig, LimitsConfig, SchedulerConfig, SparqlConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.engine.small_queries import SmallQueryEvaluator
 from triplewire.broker.model import Query, Update
 from triplewire.broker.remote_store.store import EndpointStore
+from triplewire.broker.server.query_analyzers import choose_query_analyzer
 from triplewire.broker.server.stores import open_query_process_pool
 from triplewire.broker.store.embedded import EmbeddedStore
 
@@ -22,6 +25,12 @@ def embedded(*, data="", engine="memory", limits=None, journal=None, isolation="
     dataset = open_dataset(StoreConfig(data=data, engine=engine), journal or JournalConfig())
     readers = open_query_process_pool(dataset, SchedulerConfig(reader_isolation=isolation), limits)
     return EmbeddedStore(dataset, SparqlConfig(**sparql), limits, readers)
+
+
+def create_small_query_evaluator(store, limits=None, clock=None):
+    """Create the fast path for a store's queries. Unless it gets a `clock`, it always has time to compile."""
+    analyze = choose_query_analyzer(Config(sparql=store.sparql_config), store)
+    return SmallQueryEvaluator(store, analyze, limits or LimitsConfig(), clock or count(0, 1000).__next__)
 
 
 def remote(query, update, **settings):

@@ -14,7 +14,7 @@ import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 from support.automation import AutomatedBroker
 from support.examples import slow_after
-from support.stores import EX, PROLOGUE, embedded
+from support.stores import EX, PROLOGUE, create_small_query_evaluator, embedded
 
 from triplewire.broker.dataset import churn, current_store, lookup_cache
 from triplewire.broker.dataset.churn import DeletedQuadTracker
@@ -175,7 +175,9 @@ def test_replacements_and_small_queries_stop_scanning_the_store_for_an_often_cha
         if number == 200:
             oxigraph.quads_for_pattern.reset_mock()
         store.apply_update(Update(REPLACE.format(number)))
-    assert store.answer_query_by_index_lookup(Query(PROLOGUE + "SELECT ?v { :a :p ?v }")).rows == ((Literal(299),),)
+    assert create_small_query_evaluator(store).try_evaluate(Query(PROLOGUE + "SELECT ?v { :a :p ?v }")).rows == (
+        (Literal(299),),
+    )
     assert list(store.match_quads(A, P, None, DefaultGraph())) == [Quad(A, P, Literal(299))]
     oxigraph.quads_for_pattern.assert_not_called()
 

@@ -8,7 +8,7 @@ import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, Store
 from support.examples import examples
 from support.requirements import W3C_DATA
-from support.stores import EX, PROLOGUE, ask, embedded
+from support.stores import EX, PROLOGUE, ask, create_small_query_evaluator, embedded
 
 from triplewire.broker.errors import EngineError, QueryTooComplex, SparqlSyntaxError
 from triplewire.broker.model import Query, Update
@@ -51,7 +51,7 @@ def store():
 def test_unusually_spelled_valid_query_returns_the_rows_that_the_standard_requires(store, text, rows):
     for _ in range(2):
         assert ask(store, text) == rows
-        looked_up = store.answer_query_by_index_lookup(Query(PROLOGUE + text))
+        looked_up = create_small_query_evaluator(store).try_evaluate(Query(PROLOGUE + text))
         assert looked_up is None or looked_up.bag() == store.evaluate(Query(PROLOGUE + text)).bag()
 
 

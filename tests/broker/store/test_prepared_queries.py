@@ -54,7 +54,7 @@ def test_prepared_query_returns_the_same_rows_as_oxigraph(quads, patterns, all_o
     names = "*" if all_of_them else " ".join(name for name in VARIABLES if name in " ".join(patterns)) or "*"
     text = f"SELECT {names} {{ {in_graph.format(' . '.join(patterns))} }}"
     store = make_store(quads)
-    results = PreparedQueryCache(SparqlConfig()).try_answer_query(text, store)
+    results = PreparedQueryCache(SparqlConfig()).try_answer_query(text, store.quads_for_pattern)
     if results is not None:
         expected = store.query(
             translate_query_for_oxigraph(text, Prologue.get_cached("http://localhost/")).build_text()
@@ -73,7 +73,7 @@ def test_simple_lookup_queries_are_answered_as_prepared_queries_with_the_same_ro
         "PREFIX : <urn:> SELECT ?p ?o WHERE { :a ?p ?o . }",
         "SELECT ?s ?v { ?s <urn:a> <urn:b> ; <urn:b> ?v } ORDER BY ?s",
     ):
-        results = queries.try_answer_query(text, store)
+        results = queries.try_answer_query(text, store.quads_for_pattern)
         assert results is not None, text
         assert Counter(results.rows) == Counter(map(tuple, store.query(text)))
 
@@ -84,9 +84,15 @@ def test_prepared_query_sorts_iris_like_oxigraph_and_returns_none_if_it_must_sor
     )
     queries = PreparedQueryCache(SparqlConfig())
     text = "SELECT ?s { ?s <urn:p> <urn:o> } ORDER BY ?s"
-    assert list(queries.try_answer_query(text, store).rows) == list(map(tuple, store.query(text)))
-    assert queries.try_answer_query("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS)) is not None
-    assert queries.try_answer_query("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS)) is None
+    assert list(queries.try_answer_query(text, store.quads_for_pattern).rows) == list(map(tuple, store.query(text)))
+    assert (
+        queries.try_answer_query("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS).quads_for_pattern)
+        is not None
+    )
+    assert (
+        queries.try_answer_query("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS).quads_for_pattern)
+        is None
+    )
 
 
 @pytest.mark.parametrize(
@@ -109,17 +115,17 @@ def test_prepared_query_sorts_iris_like_oxigraph_and_returns_none_if_it_must_sor
     ],
 )
 def test_prepared_query_cache_returns_none_for_unsupported_sparql_features(text):
-    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, make_store(QUADS)) is None
+    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, make_store(QUADS).quads_for_pattern) is None
 
 
 def test_query_template_that_matched_too_many_quads_is_temporarily_not_run_as_prepared():
     hub = [Quad(NamedNode("urn:hub"), NamedNode("urn:p"), Literal(number)) for number in range(2000)]
     store, queries = make_store([*hub, *QUADS]), PreparedQueryCache(SparqlConfig())
     query_for = "SELECT ?o {{ <urn:{}> <urn:p> ?o }}".format
-    assert queries.try_answer_query(query_for("a"), store) is not None
-    assert queries.try_answer_query(query_for("hub"), store) is None
-    assert queries.try_answer_query(query_for("a"), store) is None
-    assert any(queries.try_answer_query(query_for("a"), store) is not None for _ in range(100))
+    assert queries.try_answer_query(query_for("a"), store.quads_for_pattern) is not None
+    assert queries.try_answer_query(query_for("hub"), store.quads_for_pattern) is None
+    assert queries.try_answer_query(query_for("a"), store.quads_for_pattern) is None
+    assert any(queries.try_answer_query(query_for("a"), store.quads_for_pattern) is not None for _ in range(100))
 
 
 def test_prepared_query_gives_up_on_a_huge_join_even_if_it_yields_no_rows():
@@ -128,4 +134,4 @@ def test_prepared_query_gives_up_on_a_huge_join_even_if_it_yields_no_rows():
     store = make_store(Quad(person, NamedNode("urn:knows"), other) for person in people for other in people)
     steps = " ".join(f"?p{number} <urn:knows> ?p{number + 1} ." for number in range(8))
     text = f"SELECT ?mail {{ <urn:0> <urn:knows> ?p0 . {steps} ?p8 <urn:mail> ?mail }}"
-    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, store) is None
+    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, store.quads_for_pattern) is None
