@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import (
+    CLOCK_FILE_NAME,
     SAVE_INTERVAL_S,
     ClockState,
     DeletionClock,
     load_clock_state,
     save_clock_state,
 )
+from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.shared_state import SharedState, StateChanges
 
@@ -67,7 +69,10 @@ def resume_from_directory(clock: DeletionClock, directory: Path, data_pattern: s
     """Resume the clock from the state in `directory`, or else from the newest mtime of the `data_pattern` files."""
     if (state := load_clock_state(directory)) is not None:
         clock.resume(state)
-    elif times := [path.stat().st_mtime for path in directory.glob(data_pattern)]:
+        return
+    with contextlib.suppress(OSError):
+        set_aside(directory / CLOCK_FILE_NAME)  # If the file exists, it is damaged or the user's.
+    if times := [path.stat().st_mtime for path in directory.glob(data_pattern)]:
         clock.resume(ClockState(max(times)))
 
 

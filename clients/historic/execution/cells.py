@@ -95,7 +95,8 @@ class CellToLexicalConverter:
             1, "geometry", F.to_json(value) if is_nested else cell_to_string(value, type_)
         )
         first_axis = value_format.first_axis
-        cloudpickle.register_pickle_by_value(geometries)  # The executors then need no Triplewire.
+        # With the code in the task, the executors need no Triplewire.
+        cloudpickle.register_pickle_by_value(geometries)  # type: ignore[no-untyped-call]
         convert = F.udf(lambda cell: convert_to_wkt(cell, first_axis), T.StringType(), useArrow=False)
         wkt = self.store_intermediate_column(2, f"wkt {first_axis}", convert(text))
         return LexicalFormColumns(

@@ -16,7 +16,9 @@ from urllib.parse import quote
 from pyspark.sql import DataFrame, SparkSession, Window
 from pyspark.sql import functions as F
 
+from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.sources.files import read_file_head
+from triplewire.clients.historic.sources.shared_files import has_local_executors
 from triplewire.clients.historic.sources.table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -28,7 +30,12 @@ from triplewire.clients.historic.sources.table import (
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 from .parts import MappingRunOutput
-from .quarantine_folder import MAX_REJECTED_ROW_TEXT_CHARS, describe_example_per_reason, select_quarantine_files
+from .quarantine_folder import (
+    MAX_REJECTED_ROW_TEXT_CHARS,
+    describe_example_per_reason,
+    select_quarantine_files,
+    write_local_quarantine,
+)
 from .sorting import REJECTED_ROWS_OUTPUT_KIND
 
 _REJECTED_ROW_SCHEMA: Final = (
@@ -81,10 +88,14 @@ class RejectedRowQuarantine:
         if rows is None:
             return
         folder = HadoopFolder(self._spark, path)
-        for name in check_quarantine(self._spark, path):
-            folder.remove(name)
         # Rows of tables have no line, and are sorted by their text.
         ordered = rows.coalesce(1).sortWithinPartitions(FILE_URI_COLUMN, "line", "source", RAW_TEXT_COLUMN)
+        if is_local_path(folder.uri) and "://" not in path and not has_local_executors(self._spark):
+            # An executor would write to its own disk. Only a file: URL says that all machines share the folder.
+            write_local_quarantine(to_local_path(folder.uri), (row.asDict() for row in ordered.toLocalIterator()))
+            return
+        for name in check_quarantine(self._spark, path):
+            folder.remove(name)
         ordered.write.mode("append").json(path, compression="none")
 
 

@@ -65,8 +65,8 @@ def write_local_quarantine(folder: Path, rows: Iterable[Mapping[str, Any]]) -> N
         (folder / name).unlink()
         (folder / f".{name}.crc").unlink(missing_ok=True)
     lines = []
-    for row in sorted(rows, key=lambda row: (row["file"], row["line"])):
-        fields = {key: row[key] for key in ("file", "line", "source", "reasons", "why")}
+    for row in sorted(rows, key=lambda row: (row["file"], row["line"] or 0)):
+        fields = {key: row[key] for key in ("file", "line", "source", "reasons", "why") if row[key] is not None}
         fields["raw"] = row["raw"][:MAX_REJECTED_ROW_TEXT_CHARS]
         lines.append(json.dumps(fields, ensure_ascii=False, separators=(",", ":")) + "\n")
     if lines:

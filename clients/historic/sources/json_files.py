@@ -13,11 +13,12 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
+from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import parse_json_path
 
 from .charsets import UTF_8, decode_bytes, validate_source_charset
-from .files import display_path, estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
+from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
 from .saved_pages import describe_missing_pages, has_next_page
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,

@@ -61,6 +61,11 @@ def prepare_sources(
         yield replace(mapping, sources=tuple(copies.get(source.name, source) for source in mapping.sources))
 
 
+def has_local_executors(spark: SparkSession) -> bool:
+    """Return whether the executors are known to see this machine's files."""
+    return has_jvm(spark) and (spark.sparkContext.master or "").startswith("local")
+
+
 def _needs_download(spark: SparkSession, mapping: MappingPlan, source: MappingSource) -> bool:
     if source.uses_spark_reader or is_local_path(source.path):
         return False
@@ -100,7 +105,7 @@ def _download(spark: SparkSession, source: MappingSource, stack: ExitStack) -> M
 
 def _share(spark: SparkSession, source: MappingSource, shared_folder: str | None, stack: ExitStack) -> MappingSource:
     """Return an unpacked source with a path that the executors can read."""
-    if has_jvm(spark) and (spark.sparkContext.master or "").startswith("local"):
+    if has_local_executors(spark):
         return source
     if shared_folder is None or not has_jvm(spark):
         _check_executors_can_read(spark, source)

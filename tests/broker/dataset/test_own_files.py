@@ -8,8 +8,10 @@ import pytest
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.dataset.own_files import remove_store
+from triplewire.broker.deletion_clock import DeletionClock, save_clock_state
 from triplewire.broker.errors import StoreError
 from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.server.clock_keeping import resume_from_directory
 
 
 def write_files(directory, *names):
@@ -49,3 +51,11 @@ def test_other_file_named_like_the_owners_is_set_aside(tmp_path):
     with OwnerFile("http://localhost", "key").publish(tmp_path):
         assert OwnerFile.read(tmp_path).key == "key"
     assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]
+
+
+def test_other_file_named_like_the_clocks_in_a_history_directory_is_set_aside(tmp_path):
+    write_files(tmp_path, "clock.json")
+    clock = DeletionClock()
+    resume_from_directory(clock, tmp_path, "*.sqlite")
+    save_clock_state(tmp_path, clock)
+    assert [path.read_text() for path in tmp_path.glob("*.aside")] == ["mine"]

@@ -125,6 +125,7 @@ def test_csv_and_xlsx_are_imported_and_other_jobs_say_what_the_executors_lack(tm
         name: ["import", f"--mapping={name}.toml", f"--out=file://{tmp_path}/{name}", "--max-rejected=1"]
         for name in ("csv", "xlsx", "items")
     }
+    commands["xlsx"].append("--quarantine=/proc/self/cwd/rejected")  # a folder that only the driver has
 
     results = run_on_cluster(tmp_path, commands)
 
