@@ -52,8 +52,9 @@ def test_import_archive_and_recipes_work_on_the_oldest_spark():
         lambda target: run([sys.executable, "-m", "pip", "install", "-q", "--target", str(target), package]),
     )
     tests = [str(Path(__file__).parents[1] / name) for name in TESTS_FOR_OLDEST_VERSION]
+    options = ["-q", "--tb=short", "--timeout=600", "-Wignore::ResourceWarning"]  # That PySpark leaves sockets open.
     subprocess.run(
-        [sys.executable, "-P", "-c", PYTEST_PROGRAM, "-q", "--tb=short", "--timeout=600", *tests],
+        [sys.executable, "-P", "-c", PYTEST_PROGRAM, *options, *tests],
         cwd=ROOT,
         env=os.environ | {"PYTHONPATH": str(libraries), "SPARK_HOME": str(libraries / "pyspark")},
         check=True,
