@@ -15,7 +15,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from enum import Enum
+from datetime import datetime
+from enum import Enum, StrEnum
 from functools import partial
 from itertools import chain, filterfalse
 from typing import Final, NamedTuple, Protocol, TypeAlias
@@ -74,7 +75,8 @@ class Update:
     An update with an idempotency `idempotency_key` is applied once, however often it is sent
     (`broker/store/idempotency.py`). The broker sets `sender_client_id`, the client that owns the key, and
     `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load. With
-    `must_change`, the embedded store refuses an update that changes nothing, and so does not use up its key.
+    `must_change`, the embedded store refuses an update that changes nothing, and so does not use up its key. The update
+    of an input also lists its `elements`.
     """
 
     sparql: Final[str]
@@ -86,6 +88,37 @@ class Update:
     request_digest: Final[str] = ""
     is_bulk: Final[bool] = False
     must_change: Final[bool] = False
+    elements: Final[Elements | None] = field(default=None, compare=False, repr=False)
+
+
+class Elements(NamedTuple):
+    """The parts of an input's update, for each of which the embedded store reports an outcome.
+
+    Attributes:
+        updates: One update for each element, all from the same template.
+        before: An update that precedes the elements.
+        times: The time of each element, if no element may replace a newer one.
+        must_match: Whether to write nothing, and not use up the idempotency key, if an element matches nothing.
+        is_trial: Whether to write nothing in any case, and only report the outcomes or the error.
+    """
+
+    updates: Sequence[Update]
+    before: Update | None = None
+    times: Sequence[datetime] = ()
+    must_match: bool = False
+    is_trial: bool = False
+
+
+class ElementOutcome(StrEnum):
+    """The fate of one element of an input's message. The values are the names in responses and metrics."""
+
+    CHANGED = "changed"
+    UNCHANGED = "unchanged"  # its data was already there
+    LATE = "late"  # only histories get it, because the dataset has a newer reading
+    FUTURE = "future"  # only histories get it, because its time is implausible
+    UNMATCHED = "unmatched"
+    SKIPPED = "skipped"  # it lacks a value
+    REFUSED = "refused"
 
 
 class GraphStoreOperation(Enum):
@@ -383,6 +416,9 @@ class QuadDelta:
             its quads.
         implicitly_created_graphs: Graphs that are created by their first quad, if known.
         is_append_only: Whether the client may not overwrite data, so that its quads replace no point of a history.
+        displaced: For the histories, the readings of an input that the dataset does not get. Each is an alternative to
+            this delta (`broker/update/elements.py`).
+        element_outcomes: The outcome of each of the update's `elements`, if it has those.
     """
 
     inserted: Final[AbstractSet[Quad]]
@@ -392,6 +428,8 @@ class QuadDelta:
     emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
     implicitly_created_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
     is_append_only: Final[bool] = field(default=False, compare=False)
+    displaced: Final[Sequence[QuadDelta]] = field(default=(), compare=False)
+    element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
     _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:
@@ -415,6 +453,11 @@ class QuadDelta:
                 groups.setdefault(quad.predicate, []).append(quad)
             self._quads_by_predicate = groups
         return self._quads_by_predicate.get(predicate, ())
+
+    def with_elements(self, outcomes: Sequence[ElementOutcome], displaced: Sequence[QuadDelta] = ()) -> QuadDelta:
+        """Return the same change with `element_outcomes` and `displaced`, several times faster than `replace`."""
+        graphs = (self.created_graphs, self.dropped_graphs, self.emptied_graphs, self.implicitly_created_graphs)
+        return QuadDelta(self.inserted, self.deleted, *graphs, self.is_append_only, displaced, outcomes)
 
     def inverse(self) -> QuadDelta:
         """Return the delta that undoes this one."""
@@ -566,7 +609,7 @@ class UpdateResult:
     idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request,
     `created_graph_iri` is the graph that it created, and `earlier_quad_counts` says what it changed, if that is known.
     For a request of a load, `expired_time_count` is the number of inserted times that are too old for a retention
-    policy, in the graphs that the sender may read.
+    policy, in the graphs that the sender may read. `element_outcomes` is None unless the store has reported those.
     """
 
     notification_count: Final[int] = 0
@@ -577,6 +620,7 @@ class UpdateResult:
     created_graph_iri: Final[str] = ""
     expired_time_count: Final[int] = 0
     earlier_quad_counts: Final[QuadCounts | None] = field(default=None, compare=False)
+    element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ class HistoryConfig:
     value: str = ""
     time: str = ""
     max_age: str = ""
+    filters: bool = False
 
     @property
     def is_enabled(self) -> bool:

@@ -321,7 +321,9 @@ class Core:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))
             metrics.QUADS_DELETED.inc(len(delta.deleted))
             sequence = self._store.last_sequence_number
-        return CoreRequestOutcome(UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages))
+        outcomes = None if delta is None else delta.element_outcomes
+        result = UpdateResult(len(messages), created_graph, delta, sequence, element_outcomes=outcomes)
+        return CoreRequestOutcome(result, tuple(messages))
 
     def _find_affected_query_groups(
         self,

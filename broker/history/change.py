@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
@@ -23,6 +24,7 @@ class Change:
         points: The points of the added rows.
         removed_points: The points of the removed rows. In a history with `time`, the list is empty if the update also
             deletes a time, because it then removes whole observations instead of correcting their values.
+        displaced_points: The points of the readings that the dataset has not got, because it has newer ones.
         is_append_only: Whether the client may only append, so that its rows replace no point.
         missing_period: A period whose points are unknown, which the file must note as missing.
         needs_reconciliation: Whether the changed rows are unknown, so that the next start must reconcile the file.
@@ -35,6 +37,7 @@ class Change:
     time_ms: int
     points: list[KeyedPoint] = field(default_factory=list)
     removed_points: list[KeyedPoint] = field(default_factory=list)
+    displaced_points: Sequence[KeyedPoint] = ()
     is_append_only: bool = False
     missing_period: Period | None = None
     needs_reconciliation: bool = False
@@ -43,12 +46,17 @@ class Change:
     is_dry_run: bool = False
     position: Position = _NO_POSITION
 
+    @property
+    def has_points(self) -> bool:
+        """Whether the record adds or removes a point."""
+        return bool(self.points or self.removed_points or self.displaced_points)
+
 
 def estimate_bytes(change: Change) -> int:
     """Estimate the memory that a change takes."""
     size = _BYTES_PER_POINT + (0 if change.edit is None else len(change.edit.arguments))
     if change.present_rows is not None:
         size += BATCH_BYTES  # the cache of its database
-    for key, _, value in chain(change.points, change.removed_points):
+    for key, _, value in chain(change.points, change.removed_points, change.displaced_points):
         size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
     return size

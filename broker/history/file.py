@@ -219,7 +219,7 @@ class HistoryFile:
             effects.reconciled_point_count += count
             effects.expires_cursors = True
             self._state.fingerprint = change.present_rows.fingerprint
-        elif change.points or change.removed_points:
+        elif change.has_points:
             stamp_us = self._advance_stamp(change.time_ms, recording.points, effects)
             effects.rows += recording.record(change, stamp_us)
             self._state.last_point = LastPoint(change.position, stamp_us)

@@ -55,6 +55,7 @@ class History:
 
     def health(self) -> dict[str, Any]:
         """Return the history's entry in the health report."""
+        skipping = "" if self.definition.settings.filters else self.tracker.skipped_rows.describe_problem()
         return {
             "recorded": self.file.recorded_point_count,
             "waiting": self.writer.waiting_change_count,
@@ -62,7 +63,7 @@ class History:
             "deleted": self.writer.deleted_point_count,
             "failures": self.writer.failure_count + self.tracker.failure_count,
             "size": self.file.size_bytes,
-            "trouble": self.damage or self.writer.describe_problem() or self.tracker.error,
+            "trouble": self.damage or self.writer.describe_problem() or self.tracker.error or skipping,
         }
 
     def close(self) -> None:

@@ -90,10 +90,12 @@ class Preparation:
             if edit is not None:
                 if edit.history == self.definition.name:
                     self._live_records.add(LiveRecord(Change(position.time_ms, edit=edit, position=position), []))
-            elif (rows := self.tracker.find_changed_rows(delta, PresentView(self._store))) is not None:
-                change = self.tracker.build_change(rows, delta, position.time_ms)
+                return
+            change, rows = self.tracker.follow_delta(delta, PresentView(self._store), position.time_ms)
+            if change is not None:
                 change.position = position
-                self._live_records.add(LiveRecord(change, self.tracker.convert_removed_rows(rows)))
+                removed_points = [] if rows is None else self.tracker.convert_removed_rows(rows)
+                self._live_records.add(LiveRecord(change, removed_points))
         except Exception as error:  # noqa: BLE001 - the update is written, and must not appear to have failed
             self.fail(f"the changed rows of an update are unknown: {error}")
 

@@ -31,7 +31,7 @@ class Recording:
         for side, points in enumerate((change.points, change.removed_points)):
             for key, time_us, value in points:
                 values[key, time_us][side].append(value)
-        rows: list[PointRow] = []
+        rows = self._record_displaced(change) if change.displaced_points else []
         for (key, time_us), (added, removed) in values.items():
             series = self.series.find_or_add(key) if added else self.series.find(key)
             if series is None:
@@ -42,6 +42,19 @@ class Recording:
                 new_value = self._change_rows_at_time(series, time_us, added, removed, change)
             if new_value is not None:
                 rows.append((series, stamp_us if time_us is None else time_us, *new_value))
+                self.points.add(rows[-1])
+        return rows
+
+    def _record_displaced(self, change: Change) -> list[PointRow]:
+        """Store the displaced readings that are new. They have no row in the dataset, so they compete with no value."""
+        rows: list[PointRow] = []
+        added = {point[:2] for point in change.points}
+        for key, time_us, value in change.displaced_points:
+            assert time_us is not None
+            series = self.series.find_or_add(key)
+            current = self._find_value(series, time_us)
+            if (key, time_us) not in added and (current is None or (current != value and not change.is_append_only)):
+                rows.append((series, time_us, *value))
                 self.points.add(rows[-1])
         return rows
 

@@ -17,6 +17,8 @@ from .change import Change
 from .definition import HistoryDefinition
 from .points import MAX_TIME_US, MIN_TIME_US, KeyedPoint, Period, encode_value, read_time
 from .present_rows import PresentRows
+from .skipped_rows import SkippedRowMonitor
+from .views import PatchedView
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -26,6 +28,7 @@ class PointTracker:
 
     Attributes:
         skipped_row_count: The number of added rows that could not become a point, as for an unbound key.
+        skipped_rows: The share of such rows among the recent ones.
         failure_count: The number of records whose changed rows could not be computed.
         error: The reason for the last such failure. `scan_present_rows` resets it to an empty string.
     """
@@ -33,6 +36,7 @@ class PointTracker:
     def __init__(self, definition: HistoryDefinition) -> None:
         self._definition = definition
         self.skipped_row_count = self.failure_count = 0
+        self.skipped_rows = SkippedRowMonitor(definition)
         self.error = ""
         self.reset()
 
@@ -58,7 +62,7 @@ class PointTracker:
         returns a change with `needs_reconciliation`.
         """
         try:
-            rows = self.find_changed_rows(delta, dataset)
+            change, _ = self.follow_delta(delta, dataset, time_ms)
         except Exception as error:  # the update is written, and must not appear to have failed
             self.error = f"the changed rows of an update are unknown: {error}"
             self.failure_count += 1
@@ -66,13 +70,44 @@ class PointTracker:
             log.warning("history %s: %s", self._definition.name, self.error, exc_info=bug)
             self.reset()
             return Change(time_ms, missing_period=Period.between_records(time_ms, time_ms), needs_reconciliation=True)
-        if rows is None:
-            return None
-        change = self.build_change(rows, delta, time_ms)
-        return change if change.points or change.removed_points else None
+        return change if change is not None and change.has_points else None
 
-    def build_change(self, rows: BindingsDelta, delta: QuadDelta, time_ms: int) -> Change:
-        """Convert the rows that a delta has changed."""
+    def follow_delta(
+        self, delta: QuadDelta, dataset: DatasetView, time_ms: int
+    ) -> tuple[Change | None, BindingsDelta | None]:
+        """Return the change for an applied delta, and its changed rows. Raise `BrokerError` at a dataflow's limit."""
+        displaced_rows = self._find_displaced_rows(delta, dataset) if delta.displaced else ()
+        rows = self._find_changed_rows(delta, dataset)
+        change = None if rows is None else self._build_change(rows, delta, time_ms)
+        if displaced_rows:
+            change = change or Change(time_ms, is_append_only=delta.is_append_only)
+            change.displaced_points = self._convert_displaced_rows(displaced_rows, rows)
+        return change, rows
+
+    def _find_displaced_rows(self, delta: QuadDelta, dataset: DatasetView) -> list[BindingsDelta]:
+        """Apply and revert each displaced reading in the dataflow, which has not seen `delta` itself yet."""
+        if self._definition.time_index is None:  # such a history has only the values that the dataset has had
+            return []
+        earlier_dataset = PatchedView(dataset, self.select_relevant_quads(delta).inverse())
+        changed_rows = []
+        for reading in filter(None, map(self.select_relevant_quads, delta.displaced)):
+            if (rows := self._find_changed_rows(reading, PatchedView(earlier_dataset, reading))) is not None:
+                changed_rows.append(rows)
+            self._find_changed_rows(reading.inverse(), earlier_dataset)
+        return changed_rows
+
+    def _convert_displaced_rows(
+        self, displaced_rows: Iterable[BindingsDelta], rows: BindingsDelta | None
+    ) -> list[KeyedPoint]:
+        """Return the points of displaced readings, except for a key and a time whose row stays in the dataset."""
+        removed = set() if rows is None else {point[:2] for point in self.convert_removed_rows(rows)}
+        points = []
+        for reading in displaced_rows:
+            remaining = {point[:2] for point in self.convert_removed_rows(reading)} - removed
+            points += [point for point in self.convert_rows(reading.added.elements()) if point[:2] not in remaining]
+        return points
+
+    def _build_change(self, rows: BindingsDelta, delta: QuadDelta, time_ms: int) -> Change:
         change = Change(time_ms, self.convert_rows(rows.added.elements()), is_append_only=delta.is_append_only)
         # A point outlives its observation. Only an update that removes a value and leaves its time corrects the point.
         if rows.removed and (
@@ -100,7 +135,7 @@ class PointTracker:
         self.error = ""
         return present_rows
 
-    def find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
+    def _find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
         """Return the rows that a delta has changed, or None. Raise `BrokerError` at a limit of the dataflow."""
         network = self._network
         try:
@@ -116,8 +151,13 @@ class PointTracker:
 
     def convert_rows(self, rows: Iterable[Row]) -> list[KeyedPoint]:
         """Return the points of added rows, and count the rows that have none."""
+        rows = list(rows)
         converted = list(map(self._convert_row, rows))
-        self.skipped_row_count += converted.count(None)
+        if skipped_count := converted.count(None):
+            self.skipped_row_count += skipped_count
+            self.skipped_rows.record_skipped(len(rows), skipped_count, rows[converted.index(None)])
+        else:
+            self.skipped_rows.share.record(len(rows), 0)
         return _sort_by_value([*filter(None, converted)])
 
     def _convert_row(self, row: Row) -> KeyedPoint | None:

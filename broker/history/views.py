@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 
 from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.model import Bindings, GraphName, QuadDelta, QuadMatcher, Query, Term, VariableValues
+from triplewire.broker.model import (
+    Bindings,
+    DatasetView,
+    GraphName,
+    QuadDelta,
+    QuadMatcher,
+    Query,
+    Term,
+    VariableValues,
+)
 from triplewire.broker.store.embedded import EmbeddedStore
 
 _MAX_LATER_QUADS = 1_000_000
@@ -41,6 +50,57 @@ class PresentView:
         nothing that depends on the dataset.
         """
         return self._store.evaluate_without_time_limit(query, given, as_values)
+
+
+class PatchedView:
+    """A `DatasetView` that shows another view with a small, exact delta applied."""
+
+    now_ns = 0
+
+    def __init__(self, view: DatasetView, delta: QuadDelta) -> None:
+        self._view = view
+        self._delta = delta
+        self._inserted_by_term: dict[Term, set[Quad]] = defaultdict(set)  # by subject and by object
+        for quad in delta.inserted:
+            self._inserted_by_term[quad.subject].add(quad)
+            self._inserted_by_term[quad.object].add(quad)
+
+    def try_check_query(self, query: Query) -> bool:
+        """Check a query as the other view does."""
+        return self._view.try_check_query(query)
+
+    def evaluate(
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
+    ) -> Bindings:
+        """Evaluate an expression, which does not depend on the dataset."""
+        return self._view.evaluate(query, given, as_values)
+
+    @property
+    def match_quads(self) -> QuadMatcher:
+        """A function that finds the view's quads by subject, predicate, object and graph."""
+        return self._match_quads
+
+    def _match_quads(
+        self,
+        subject: NamedNode | BlankNode | None,
+        predicate: NamedNode | None,
+        object_: Term | None,
+        graph: GraphName | None,
+    ) -> Iterator[Quad]:
+        pattern = (subject, predicate, object_, graph)
+        quads = [quad for quad in self._view.match_quads(*pattern) if quad not in self._delta.deleted]
+        known_term = object_ if subject is None else subject
+        candidates = self._delta.inserted if known_term is None else self._inserted_by_term.get(known_term, ())
+        return iter(quads + _select_matches(candidates, pattern))
+
+
+def _select_matches(quads: Iterable[Quad], pattern: Sequence[object]) -> list[Quad]:
+    matches = []
+    for quad in quads:
+        terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
+        if all(wanted is None or wanted == term for wanted, term in zip(pattern, terms, strict=True)):
+            matches.append(quad)
+    return matches
 
 
 class LaterWrites:
@@ -142,12 +202,7 @@ class PastView(PresentView):
         quads = [quad for quad in stored_quads if self._hidden.execute(sql, (str(quad),)).fetchone() is None]
         known_term = object_ if subject is None else subject
         candidates: Iterable[Quad] = self._added if known_term is None else self._added_by_term.get(known_term, ())
-        pattern = (subject, predicate, object_, graph)
-        for quad in candidates:
-            terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
-            if all(wanted is None or wanted == term for wanted, term in zip(pattern, terms, strict=True)):
-                quads.append(quad)
-        return iter(quads)
+        return iter(quads + _select_matches(candidates, (subject, predicate, object_, graph)))
 
     def close(self) -> None:
         """Delete the temporary database."""

@@ -213,7 +213,7 @@ class HistoryWriter:
         self._commit_changes(
             changes, position, may_defer=time.monotonic() < self._next_save_at and not self._is_closing
         )
-        return sum(len(change.points) for change in changes)
+        return sum(len(change.points) + len(change.displaced_points) for change in changes)
 
     def _commit_backlog(self, earlier_changes: list[Change], item: _QueuedBacklog) -> None:
         if self._started_backlog is not item.backlog:  # a second attempt must not set the position back

@@ -9,12 +9,15 @@
     origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first;
         or an edit of a history (broker/history/edits.py)
     flag 2: the client may only append
+    flag 4: the body is deflated, and a second deflated stream follows it, which versions up to 0.4.0 ignore. For each
+        displaced reading (broker/update/elements.py), it has two lengths u32, quads deleted and quads inserted.
 
 The last byte is never zero, so a record that ends in zeros was not written completely.
 """
 
 from __future__ import annotations
 
+import io
 import struct
 import zlib
 from typing import NamedTuple
@@ -34,7 +37,8 @@ RECORD_MAGIC = b"TWJr"
 RECORD_HEADER = struct.Struct("<4sIIIQQI")
 _HEADER_WITHOUT_CRC = struct.Struct("<4sIIIQQ")
 _FIELD_LENGTHS_STRUCT = struct.Struct("<IIII")
-_FLAG_DEFLATED, _FLAG_APPEND_ONLY = 1, 2
+_FLAG_DEFLATED, _FLAG_APPEND_ONLY, _FLAG_DISPLACED = 1, 2, 4
+_DISPLACED_LENGTHS_STRUCT = struct.Struct("<II")
 _MIN_DEFLATE_BYTES = 4096  # for smaller bodies, the time costs more than the saved bytes are worth
 _PAYLOAD_TERMINATOR = b"\n"
 RECEIPT_CLIENT_SEPARATOR = "\x1f"
@@ -53,7 +57,8 @@ class JournalRecord(NamedTuple):
     """One change to the dataset: its client, its timestamp, and the inserted and deleted quads as N-Quads.
 
     `created_or_written_graphs` lists the named graphs that the change created or inserted quads into.
-    `idempotency_receipt` has the details of a request with an idempotency key (receipts.py).
+    `idempotency_receipt` has the details of a request with an idempotency key (receipts.py). `displaced_nquads` has
+    the deleted and the inserted quads of each of the delta's `displaced`.
     """
 
     sequence_number: int
@@ -65,6 +70,7 @@ class JournalRecord(NamedTuple):
     dropped_graphs: tuple[str, ...]
     idempotency_receipt: str = ""
     is_append_only: bool = False
+    displaced_nquads: tuple[tuple[bytes, bytes], ...] = ()
 
     @property
     def history_edit(self) -> str:
@@ -101,6 +107,7 @@ class JournalRecord(NamedTuple):
             dropped_graphs=tuple(map(format_graph_name, delta.dropped_graphs)),
             idempotency_receipt=receipt,
             is_append_only=delta.is_append_only,
+            displaced_nquads=tuple(map(_serialize_displaced, delta.displaced)),
         )
 
     def with_normalized_nquads(self) -> JournalRecord:
@@ -112,6 +119,9 @@ class JournalRecord(NamedTuple):
         return self._replace(
             inserted_nquads=normalize_nquads(self.inserted_nquads),
             deleted_nquads=normalize_nquads(self.deleted_nquads),
+            displaced_nquads=tuple(
+                (normalize_nquads(deleted), normalize_nquads(inserted)) for deleted, inserted in self.displaced_nquads
+            ),
         )
 
     def to_quad_delta(self) -> QuadDelta:
@@ -125,7 +135,17 @@ class JournalRecord(NamedTuple):
             created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
             frozenset(map(parse_graph_name, self.dropped_graphs)),  # type: ignore[arg-type]  # same reason as for `created`
             is_append_only=self.is_append_only,
+            displaced=tuple(map(_parse_displaced, self.displaced_nquads)),
         )
+
+
+def _serialize_displaced(delta: QuadDelta) -> tuple[bytes, bytes]:
+    return serialize_quads(delta.deleted), serialize_quads(delta.inserted)
+
+
+def _parse_displaced(nquads: tuple[bytes, bytes]) -> QuadDelta:
+    deleted, inserted = nquads
+    return QuadDelta(frozenset(parse_quads(inserted)), frozenset(parse_quads(deleted)))
 
 
 def split_receipt_and_client(origin: str) -> tuple[str, str]:
@@ -142,7 +162,14 @@ def encode_record(record: JournalRecord) -> bytes:
     lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(record.deleted_nquads))
     body = b"".join((lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads))
     flags = _FLAG_APPEND_ONLY if record.is_append_only else 0
-    if len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
+    if record.displaced_nquads:
+        displaced = b"".join(
+            _DISPLACED_LENGTHS_STRUCT.pack(len(deleted), len(inserted)) + deleted + inserted
+            for deleted, inserted in record.displaced_nquads
+        )
+        body = zlib.compress(body, 1) + zlib.compress(displaced, 1)
+        flags |= _FLAG_DEFLATED | _FLAG_DISPLACED
+    elif len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
         body, flags = deflated, flags | _FLAG_DEFLATED
     return encode_record_frame(record.sequence_number, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
 
@@ -183,6 +210,7 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
             zlib.decompress(frame.payload[:-1]) + _PAYLOAD_TERMINATOR if frame.flags & _FLAG_DEFLATED else frame.payload
         )
         origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS_STRUCT.unpack_from(body)
+        displaced = _decode_displaced(frame.payload) if frame.flags & _FLAG_DISPLACED else ()
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
     graphs_start = _FIELD_LENGTHS_STRUCT.size + origin_length
@@ -200,4 +228,16 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
         dropped_graphs=tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
         idempotency_receipt=receipt,
         is_append_only=bool(frame.flags & _FLAG_APPEND_ONLY),
+        displaced_nquads=displaced,
     )
+
+
+def _decode_displaced(payload: bytes) -> tuple[tuple[bytes, bytes], ...]:
+    body_stream = zlib.decompressobj()
+    body_stream.decompress(payload[:-1])
+    stream = io.BytesIO(zlib.decompress(body_stream.unused_data))
+    displaced = []
+    while lengths := stream.read(_DISPLACED_LENGTHS_STRUCT.size):
+        deleted_length, inserted_length = _DISPLACED_LENGTHS_STRUCT.unpack(lengths)
+        displaced.append((stream.read(deleted_length), stream.read(inserted_length)))
+    return tuple(displaced)

@@ -39,7 +39,7 @@ from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPL
 from triplewire.gates.sparql.idempotency import build_forwarding_headers, read_earlier_quad_counts
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
-from . import history_edits, restricted_writes
+from . import forwarded_elements, history_edits, restricted_writes
 from .last_record import LAST_SEQUENCE_HEADER
 from .leader import create_leader_client
 
@@ -135,7 +135,21 @@ class UpdateForwarder:
         if isinstance(request, HistoryEditRequest):
             return await self._forward_history_edit(request)
         assert isinstance(request, Update | GraphStoreWrite)
+        if isinstance(request, Update) and request.elements is not None:
+            return await self._forward_elements(request, needs_outcomes=bool(request.elements.times))
         return await self._forward_write(request, bulk=bulk)
+
+    async def _forward_elements(self, update: Update, *, needs_outcomes: bool) -> UpdateResult:
+        url, content = self._journal_url + forwarded_elements.SUBPATH, forwarded_elements.encode_request(update)
+        headers = build_traceparent_headers() | build_forwarding_headers(update) | {LAST_SEQUENCE_HEADER: "?1"}
+        response = await _await_response(self._http.post(url, content=content, headers=headers))
+        # A follower that may write only some graphs can still send plain updates.
+        is_restricted = response.status_code == httpx.codes.FORBIDDEN and not needs_outcomes
+        if not is_restricted and response.status_code not in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:
+            return forwarded_elements.decode_response(await self._read_after_replication(response))
+        if needs_outcomes:
+            raise EndpointError(f"{self._leader_url} does not support the setting newest_by; upgrade it first")
+        return await self._forward_write(update, bulk=False)
 
     async def catch_up(self) -> None:
         """Wait until the leader's changes so far have reached this broker. The errors are those of `submit`."""
@@ -191,6 +205,9 @@ class UpdateForwarder:
         """
         headers = build_traceparent_headers() | {LAST_SEQUENCE_HEADER: "?1"}
         response = await _await_response(self._http.post(self._journal_url + subpath, content=content, headers=headers))
+        return await self._read_after_replication(response)
+
+    async def _read_after_replication(self, response: httpx.Response) -> bytes:
         if response.status_code != httpx.codes.OK:
             raise _error_from_response(response)
         if (last_sequence := response.headers.get(LAST_SEQUENCE_HEADER)) is not None:

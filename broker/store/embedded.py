@@ -32,6 +32,8 @@ from triplewire.broker.errors import Conflict, StoreError
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
     Bindings,
+    ElementOutcome,
+    Elements,
     GraphStoreWrite,
     JournalReplayRequest,
     QuadDelta,
@@ -56,6 +58,8 @@ from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.derived import compute_removal_delta, protect_derived_graphs
+from triplewire.broker.update.effects import Effect
+from triplewire.broker.update.elements import plan_elements
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.staged import PendingQuadChanges
@@ -123,9 +127,9 @@ class EmbeddedStore:
         self.sparql_config = config
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
-        *self._fast_update_planners, self._general_update_planner = build_update_planners(
-            config, self._limits, self.query_evaluator
-        )
+        planners = build_update_planners(config, self._limits, self.query_evaluator)
+        self._fast_update_planners = planners[:-1]
+        self._prepared_update_planner, self._general_update_planner = planners[-2:]
 
     @property
     def store_lock(self) -> FairLock:
@@ -286,11 +290,43 @@ class EmbeddedStore:
         self.dataset.ensure_writable()
         if update.idempotency_key:
             self.idempotency_tracker.check_not_already_applied(update)
+        if update.elements is not None:
+            return self._apply_elements(update, update.elements, before_write)
         delta = self._compute_update_delta(update)
-        if update.must_change and not delta:
-            raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
+        _check_must_change(update, delta)
         self._write_delta(delta, before_write, update)
         return delta
+
+    def _apply_elements(self, update: Update, elements: Elements, before_write: BeforeWriteCallback) -> QuadDelta:
+        """Apply the update of an input. Its displaced readings get inference and validation like the others."""
+        store, rights = self.view_asserted_quads(), update.rights
+        plan = plan_elements(update, partial(self._plan_with_effects, store), store)
+        displaced = [self._add_consequences(each, rights) for each in plan.displaced]
+        # The reasoner expects the delta that it has computed last to be the one that is written.
+        delta = self._add_consequences(plan.delta, rights).with_elements(plan.outcomes, displaced)
+        _check_must_change(update, delta)
+        if elements.is_trial or (elements.must_match and ElementOutcome.UNMATCHED in plan.outcomes):
+            self._check_violations(delta, rights)
+            delta = self._add_consequences(QuadDelta(frozenset(), frozenset()), rights).with_elements(plan.outcomes)
+            before_write(delta)
+        else:
+            self._write_delta(delta, before_write, update)
+        return delta
+
+    def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+        effects: list[Effect] = []
+        delta = self._prepared_update_planner.compute_delta(store, update, effects)
+        if delta is None:
+            effects = []
+            with self._measure_evaluation():
+                delta = self._general_update_planner.compute_delta(store, update, effects)
+        assert delta is not None, "the last planner handles every update"
+        return delta, effects
+
+    def _check_violations(self, delta: QuadDelta, rights: Rights) -> None:
+        if self.validator is not None:
+            for each in (delta, *delta.displaced):
+                self.validator.check_violations(each, rights)
 
     def _compute_update_delta(self, update: Update) -> QuadDelta:
         store = self.view_asserted_quads()
@@ -399,7 +435,7 @@ class EmbeddedStore:
         # A record does not list the graphs that its first quads created.
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
         listener = self.dataset.record_listener
-        has_content = bool(delta) or change.origin_client_id.startswith(HISTORY_EDIT_PREFIX)
+        has_content = bool(delta or delta.displaced) or change.origin_client_id.startswith(HISTORY_EDIT_PREFIX)
         if listener is not None and has_content and not change.is_rollback:
             listener.wait_for_room()
         before_write(delta)
@@ -430,7 +466,7 @@ class EmbeddedStore:
     ) -> None:
         before_write(delta)  # first, because a failed precondition or a missing right may be why the data is invalid
         if self.validator is not None and is_refusable:
-            self.validator.check_violations(delta, ALL_RIGHTS if request is None else request.rights)
+            self._check_violations(delta, ALL_RIGHTS if request is None else request.rights)
         if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
@@ -438,7 +474,7 @@ class EmbeddedStore:
             delta = replace(delta, is_append_only=True)
         if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
-        elif delta:
+        elif delta or delta.displaced:
             self.dataset.write_delta(delta)
 
     def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
@@ -564,11 +600,16 @@ class EmbeddedStore:
         return tuple(map(_graph_name_to_term, default)), tuple(map(NamedNode, named))
 
 
+def _check_must_change(update: Update, delta: QuadDelta) -> None:
+    if update.must_change and not delta and not delta.displaced:
+        raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
+
+
 def _needs_right_to_append(delta: QuadDelta, rights: Rights) -> bool:
     """Check whether a client inserts into a graph that it may append to, but not write."""
     if rights.writable_graphs is None:
         return False
-    graphs = {quad.graph_name for quad in delta.inserted}
+    graphs = {quad.graph_name for each in (delta, *delta.displaced) for quad in each.inserted}
     return any(not rights.may_write(graph_name_for_rights(graph)) and not is_derived_graph(graph) for graph in graphs)
 
 

@@ -123,7 +123,7 @@ class IdempotencyTracker:
             request.request_digest,
             dataset.last_sequence_number + 1,
             self._read_time_ms(),
-            has_changed_dataset=bool(delta),
+            has_changed_dataset=bool(delta or delta.displaced),
             was_graph_created=created_graph is not None,
             created_graph_iri=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
             quad_counts=delta.count_quads(request.rights.readable_graphs) if isinstance(request, Update) else None,
@@ -132,7 +132,7 @@ class IdempotencyTracker:
             if delta:
                 dataset.write_delta(delta)
         # Without a fingerprint, the broker made the key itself, and does not repeat it after a response.
-        elif delta or request.request_digest:
+        elif delta or delta.displaced or request.request_digest:
             if dataset.persistent_storage is not None and self._checkpoint_sequence_number is None:
                 self._write_checkpoint(dataset.persistent_storage, dataset.last_sequence_number, [])
             dataset.write_delta(delta, encode_receipt_for_record(receipt))

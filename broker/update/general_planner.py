@@ -21,6 +21,7 @@ from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
 
 from .authorization import authorize_operation
+from .effects import Effect
 from .operations import (
     InsertOrDeleteDataOperation,
     LoadOperation,
@@ -72,11 +73,16 @@ class GeneralUpdatePlanner:
         self._parser = UpdateOperationParser(prefixes, base_iri)
 
     def compute_delta(
-        self, store: pyoxigraph.Store, update: Update, long_values: LargeValuesBlock | None = None
+        self,
+        store: pyoxigraph.Store,
+        update: Update,
+        long_values: LargeValuesBlock | None = None,
+        effects: list[Effect] | None = None,
     ) -> QuadDelta:
         """Return the quads that an update would insert and delete. The caller has checked it against the limits.
 
-        `long_values` holds the rows of a huge VALUES block, if they were cut out of the text.
+        `long_values` holds the rows of a huge VALUES block, if they were cut out of the text. The list `effects` gets
+        the effect of each operation.
 
         Raises:
             RequestError: The text is not an update, or one of its operations fails.
@@ -105,7 +111,7 @@ class GeneralUpdatePlanner:
             prologue = f"{self._default_prefix_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
         return UpdateDeltaBuilder(
             store, prologue, operations=resolved, base_iri=self._base_iri, rights=update.rights, solvers=solvers
-        ).compute_delta()
+        ).compute_delta(effects)
 
     def _convert_load_to_insert_data(self, operation: Operation) -> Operation:
         """Replace a LOAD with an INSERT DATA of its document. Return other operations unchanged."""

@@ -95,7 +95,7 @@ class StoreOverlay:
         if not self._store.contains_named_graph(graph):
             raise NeedsGeneralPlannerError
 
-    def delete(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
+    def delete(self, quads: set[Quad], graphs: Iterable[Any]) -> None:
         """Delete canonical quads. `graphs` are the graphs that they are in."""
         for graph in graphs:
             if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
@@ -106,7 +106,7 @@ class StoreOverlay:
                 self._inserted.remove(quad)
                 self._inserted_index.remove(quad)
 
-    def insert(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
+    def insert(self, quads: set[Quad], graphs: Iterable[Any]) -> None:
         """Insert canonical quads. `graphs` are the graphs that they are in."""
         for graph in graphs:
             if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:

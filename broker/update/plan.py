@@ -42,6 +42,7 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .canonical import check_term_lengths
+from .effects import Effect
 from .operations import (
     ClearOperation,
     CreateOperation,
@@ -129,15 +130,17 @@ class UpdateDeltaBuilder:
         self._pending_changes = PendingQuadChanges(store, rights, self._yield_gil)
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
-    def compute_delta(self) -> QuadDelta:
+    def compute_delta(self, effects: list[Effect] | None = None) -> QuadDelta:
         """Simulate the operations in order, and return the quads and graphs that they add and remove overall.
+
+        The list `effects` gets the effect of each operation.
 
         Raises:
             RequestError: An operation fails, because a graph is missing or already exists, or a term is too long.
             SyntaxError: Oxigraph rejects a WHERE clause.
         """
         try:
-            return self._simulate_operations()
+            return self._simulate_operations(effects)
         except _NeedsDryRunError:
             if self._large_values_block is not None:
                 raise RequestTooLarge(
@@ -145,7 +148,7 @@ class UpdateDeltaBuilder:
                 ) from None
             self._dry_run_solutions = self._record_solutions_by_dry_run()
             self._pending_changes = PendingQuadChanges(self._store, self._rights, self._yield_gil)
-            return self._simulate_operations()
+            return self._simulate_operations(effects)
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
         """Run the update, roll it back, and return the WHERE solutions of each operation by the operation's index."""
@@ -180,8 +183,11 @@ class UpdateDeltaBuilder:
             )
         return dict(solutions_by_operation)
 
-    def _simulate_operations(self) -> QuadDelta:
+    def _simulate_operations(self, effects: list[Effect] | None) -> QuadDelta:
+        if effects is not None:
+            effects[:] = [Effect(set(), set()) for _ in self._operations]
         for index, operation in enumerate(self._operations):
+            self._pending_changes.effect = None if effects is None else effects[index]
             match operation:
                 case InsertOrDeleteDataOperation():
                     self._simulate_insert_or_delete_data(index, operation)

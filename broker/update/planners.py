@@ -27,6 +27,7 @@ from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.sparql.long_values import extract_large_values_block
 from triplewire.broker.sparql.network_access import restrict_remote_access
 
+from .effects import Effect, LoggingPlanner
 from .general_planner import GeneralUpdatePlanner, WhereClauseEvaluator
 from .loading import load_document
 from .plain_data import InsertOrDeleteDataPlanner
@@ -49,7 +50,7 @@ class UpdatePlanner(Protocol):
 
 def build_update_planners(
     config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
-) -> tuple[UpdatePlanner, ...]:
+) -> tuple[UpdatePlanner, UpdatePlanner, LoggingPlanner, LoggingPlanner]:
     """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
     general = GeneralUpdatePlanner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
     return (
@@ -68,7 +69,7 @@ class ValidatingUpdatePlanner:
         self._config = config
         self._limits = limits
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
+    def compute_delta(self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None) -> QuadDelta:
         """Validate an update, check the hosts that it contacts, and return its delta."""
         config = self._config
         sparql, long_values = extract_large_values_block(update.sparql) or (update.sparql, None)
@@ -77,4 +78,4 @@ class ValidatingUpdatePlanner:
             sparql = restrict_remote_access(sparql, config)
             if sparql is not update.sparql:
                 update = replace(update, sparql=sparql)
-            return self._general_planner.compute_delta(store, update, long_values)
+            return self._general_planner.compute_delta(store, update, long_values, effects)

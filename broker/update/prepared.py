@@ -30,6 +30,7 @@ from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import SparqlTextShape, constants_match_lexer_tokens
 
+from .effects import Effect
 from .expressions import Slots, read_clock
 from .general_planner import WhereClauseEvaluator
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
@@ -67,7 +68,9 @@ class PreparedUpdatePlanner:
         self._compile_cached = lru_cache(_MAX_CACHED_SHAPES)(self._compile)
         self._new_shape_count = 0  # in the current update
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(
+        self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None
+    ) -> QuadDelta | None:
         """Return the quads that an update would change, or None if it needs the general planner."""
         text = update.sparql
         if len(text) > _MAX_UPDATE_CHARS or update.using_graphs or update.using_named_graphs:
@@ -81,7 +84,9 @@ class PreparedUpdatePlanner:
             )
             overlay = StoreOverlay(store, update.rights, self._grant_steps(operations), len(operations) > 1)
             for count, (prepared, operation) in enumerate(self._prepare(operations), 1):
-                prepared.run(operation, overlay)
+                deleted, inserted = prepared.run(operation, overlay)
+                if effects is not None:
+                    effects.append(Effect(deleted, inserted))
                 if not count % _OPERATIONS_PER_LOCK_RELEASE and self._evaluator is not None:
                     self._evaluator.release_store_lock_briefly()
         except (NeedsGeneralPlannerError, ValueError):
@@ -178,8 +183,8 @@ class PreparedOperation:
             insert_template=[(quad, None) for quad in insert_slots],
         )
 
-    def run(self, operation: SplitOperation, overlay: StoreOverlay) -> None:
-        """Apply the operation with the terms of `operation` to an overlay.
+    def run(self, operation: SplitOperation, overlay: StoreOverlay) -> tuple[set[Quad], set[Quad]]:
+        """Apply the operation with the terms of `operation` to an overlay. Return the deleted and the inserted quads.
 
         Raises:
             NeedsGeneralPlannerError, ValueError: The general planner must compute the delta.
@@ -194,12 +199,13 @@ class PreparedOperation:
         for slot in self.blank_node_slots:
             for slots in solutions:
                 slots[slot] = BlankNode()
-        if self.delete_template:
-            quads, graphs = _fill_template(self.delete_template, solutions)
-            overlay.delete(quads, graphs)
-        if self.insert_template:
-            quads, graphs = _fill_template(self.insert_template, solutions)
-            overlay.insert(quads, graphs)
+        deleted, graphs = _fill_template(self.delete_template, solutions)
+        if deleted:
+            overlay.delete(deleted, graphs)
+        inserted, graphs = _fill_template(self.insert_template, solutions)
+        if inserted:
+            overlay.insert(inserted, graphs)
+        return deleted, inserted
 
     def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(len(rows))
@@ -211,7 +217,7 @@ class PreparedOperation:
         return solutions
 
 
-def _fill_template(template: Sequence[_QuadToBuild], solutions: list[Slots]) -> tuple[list[Quad], list[Any]]:
+def _fill_template(template: Sequence[_QuadToBuild], solutions: list[Slots]) -> tuple[set[Quad], list[Any]]:
     """Return the quads of a template for all solutions, and their graphs, possibly with repetitions.
 
     A quad with an unbound or illegal term is left out (SPARQL 1.1 Update, 3.1.3).
@@ -239,4 +245,4 @@ def _fill_template(template: Sequence[_QuadToBuild], solutions: list[Slots]) -> 
                 raise NeedsGeneralPlannerError
             if not graphs or graph is not graphs[-1]:
                 graphs.append(graph)
-    return quads, graphs
+    return set(quads), graphs

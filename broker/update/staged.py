@@ -14,6 +14,7 @@ from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
+from .effects import Effect
 from .quad_sets import CompressedQuadSet, ShardedQuadSet
 from .templates import GraphRef
 
@@ -28,12 +29,13 @@ class PendingQuadChanges:
 
     Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
     nothing, so that errors do not reveal a graph's content. `yield_gil` is called between batches of quads, to
-    let other threads use the store.
+    let other threads use the store. If the caller sets `effect`, each deleted and inserted quad is added to it.
     """
 
     def __init__(
         self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, yield_gil: Callable[[], None] | None = None
     ) -> None:
+        self.effect: Effect | None = None
         self._store = store
         self._rights = rights
         self._yield_gil = yield_gil
@@ -54,6 +56,8 @@ class PendingQuadChanges:
             canonical_quads = canonicalize_quads(batch)
             if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(canonical_quads, self._rights.may_append, "add to")
+            if self.effect is not None:
+                self.effect.inserted.update(canonical_quads)
             self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
@@ -74,6 +78,7 @@ class PendingQuadChanges:
             canonical_quads = canonicalize_quads(batch)
             if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(canonical_quads, self._rights.may_write, "delete from")
+            self._log_deletion(canonical_quads)
             self._mark_deleted([quad for quad in canonical_quads if quad in self._store])
             if self._inserted_quads:
                 self._inserted_quads.difference_update(canonical_quads)
@@ -84,11 +89,18 @@ class PendingQuadChanges:
         for batch in self._split_into_batches(stored_quads):
             if self._rights is not ALL_RIGHTS:
                 _check_quad_permissions(batch, self._rights.may_write, "delete from")
+            self._log_deletion(batch)
             self._mark_deleted(batch)
         if self._inserted_quads:
-            self._inserted_quads.difference_update([quad for quad in self._inserted_quads if quad.graph_name == graph])
+            staged_quads = [quad for quad in self._inserted_quads if quad.graph_name == graph]
+            self._log_deletion(staged_quads)
+            self._inserted_quads.difference_update(staged_quads)
         if not isinstance(graph, BlankNode):
             self._emptied_graphs.add(graph)
+
+    def _log_deletion(self, quads: Iterable[Quad]) -> None:
+        if self.effect is not None:
+            self.effect.deleted.update(quads)
 
     def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)

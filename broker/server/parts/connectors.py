@@ -10,7 +10,7 @@ from triplewire.broker.config import Config, InputConfig, OutputConfig
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.lifecycle import Change, Reason, Status
-from triplewire.broker.replication import forwarded_posts
+from triplewire.broker.replication import forwarded_elements, forwarded_posts
 from triplewire.broker.rights import Scope
 from triplewire.gates.connectors import gate, post_gate
 from triplewire.gates.connectors.connectors import Connectors
@@ -33,7 +33,7 @@ _METRICS = (
     ("outputs.set_aside", "output_messages_set_aside_total", "Messages that outputs set aside as undeliverable"),
     ("inputs.taken", "input_messages_total", "Messages processed by inputs"),
     ("inputs.refused", "input_messages_refused_total", "Input messages that could not become an update"),
-    ("inputs.set_aside", "input_messages_set_aside", "Refused messages that inputs keep for a retry"),
+    ("inputs.set_aside", "input_messages_set_aside", "Messages that inputs keep for a retry"),
     ("inputs.unchanged", "input_messages_unchanged_total", "Input messages whose update changed nothing"),
     ("inputs.skipped", "input_skipped_total", "Elements without a value and retained messages that inputs skipped"),
     ("inputs.lost", "input_messages_lost_total", "MQTT messages with QoS 0 dropped because too many were waiting"),
@@ -99,7 +99,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         return self._connectors.status()
 
     def add_routes(self, router: Router) -> None:
-        """Add /connectors, /inputs, and the route for the posts that other brokers forward."""
+        """Add /connectors, /inputs, and the routes for the posts and elements that other brokers forward."""
         config, replication, wrappers = self.context.config, self.context.replication, self.context.gate_wrappers
         admin_gate = gate.ConnectorsGate(self._connectors)
         router.add_route(CONNECTORS_URL_PATH, admin_gate, gate.METHODS, Scope.ADMIN, with_subpaths=True)
@@ -108,6 +108,9 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         if config.store.data or config.journal.kafka:
             path = f"{config.paths.journal}{forwarded_posts.SUBPATH}"
             router.add_route(path, wrappers.wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
+            element_gate = wrappers.wrap_write_gate(forwarded_elements.ForwardedElementGate(replication.write_executor))
+            path = f"{config.paths.journal}{forwarded_elements.SUBPATH}"
+            router.add_route(path, element_gate, post_gate.METHODS, Scope.ADMIN)
         if INPUTS_URL_PATH in astuple(config.paths):  # the operator has assigned this path to another endpoint
             return
         input_gate = post_gate.PostGate(self._connectors, post_router.deliver)

@@ -21,7 +21,7 @@ from typing import NamedTuple
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.errors import IdempotencyKeyReused, MalformedRequest, RequestError, StoreError, UpdateTimedOut
 from triplewire.broker.model import Update
-from triplewire.gates.connectors.conversion.combined_update import combine_updates
+from triplewire.broker.update.combined import combine_updates
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 
 from triplewire.broker.errors import MalformedRequest, Overloaded, ShuttingDown
 from triplewire.broker.model import Update
-from triplewire.gates.connectors.conversion.combined_update import combine_updates
+from triplewire.broker.update.combined import combine_updates
 from triplewire.gates.connectors.conversion.template import MessageConversionResult
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile

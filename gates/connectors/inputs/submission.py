@@ -1,13 +1,10 @@
 """The submission of an input's updates, and the decision when to give one up.
 
-=========================================  ===================================================================
 the update fails because                   attempts
-=========================================  ===================================================================
 the broker is overloaded or cannot write   any number
 of its message                             one
 of an internal error                       three
 its own work exceeds `limits.update_s`     three; but one for a batch, or if the previous update was given up
-=========================================  ===================================================================
 
 An update that times out has held up all other clients. So the input then waits for as long as the attempt has taken.
 """
@@ -23,8 +20,8 @@ from functools import partial
 
 from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Update, UpdateResult
-from triplewire.gates.connectors.conversion.combined_update import combine_updates
 from triplewire.gates.connectors.conversion.snapshot import prepend_update
+from triplewire.broker.update.combined import combine_updates
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .attempts import Attempts

@@ -10,7 +10,7 @@ from support.waiting import until
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
-from triplewire.gates.connectors.conversion.combined_update import combine_updates
+from triplewire.broker.update.combined import combine_updates
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 from triplewire.gates.connectors.message import InputMessage
 

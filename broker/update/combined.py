@@ -5,14 +5,44 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from triplewire.broker.model import Update
+from triplewire.broker.model import Elements, Update
 from triplewire.broker.sparql.lexer import replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import end_of_declarations
-from triplewire.broker.update.split import SplitUpdateText
+
+from .split import SplitUpdateText
 
 
-def combine_updates(updates: Sequence[Update]) -> Update:
-    """Join updates filled in from the same template into one atomic update that applies them in order."""
+def build_element_update(elements: Elements, idempotency_key: str = "") -> Update:
+    """Return the request for some elements.
+
+    A remote store, or a leader of an earlier version, reads only the request's text. So a trial's text does nothing.
+    """
+    if elements.is_trial:
+        return Update("INSERT DATA {}", elements=elements)
+    update = combine_updates(elements.updates, elements.before)
+    return Update(
+        update.sparql,
+        update.using_graphs,
+        update.using_named_graphs,
+        idempotency_key=idempotency_key,
+        must_change=update.must_change,
+        elements=elements,
+    )
+
+
+def combine_updates(updates: Sequence[Update], before: Update | None = None) -> Update:
+    """Join updates filled in from the same template into one atomic update that applies them in order.
+
+    `before` precedes them. It must not end with a semicolon, nor share a blank node label with the template.
+    """
+    if before is not None:
+        if not updates:
+            return before
+        rest = combine_updates(updates)
+        joined = f"{before.sparql}\n;\n{rest.sparql}"
+        if isinstance(before.sparql, SplitUpdateText) and isinstance(rest.sparql, SplitUpdateText):
+            joined = SplitUpdateText(joined, [*before.sparql.operations, *rest.sparql.operations])
+        return replace(rest, sparql=joined)
     if len(updates) == 1:
         return updates[0]
     texts = [update.sparql for update in updates]

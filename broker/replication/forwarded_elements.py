@@ -1,0 +1,95 @@
+"""Forwarding of the updates of an input that runs on a follower.
+
+Only the leader can tell what becomes of each element. The request is JSON with the elements, and the response has
+their outcomes.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import Any
+
+from triplewire.broker.errors import EndpointError, MalformedRequest
+from triplewire.broker.model import ElementOutcome, Elements, Update, UpdateResult
+from triplewire.broker.update.combined import build_element_update
+from triplewire.broker.update.reading_order import parse_reading_time
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
+from triplewire.gates.sparql.idempotency import read_idempotency_key
+from triplewire.gates.sparql.update import WriteExecutor
+
+from .restricted_writes import decode_rights, encode_rights, require_forwarder
+
+SUBPATH = "/elements"
+
+
+def encode_request(update: Update) -> bytes:
+    """Encode an update that has `elements`. The idempotency key goes into the headers."""
+    elements = update.elements
+    assert elements is not None
+    document = {
+        "updates": [_encode_update(each) for each in elements.updates],
+        "before": None if elements.before is None else _encode_update(elements.before),
+        "times": [time.isoformat() for time in elements.times],
+        "must_match": elements.must_match,
+        "trial": elements.is_trial,
+    }
+    return json.dumps(document | encode_rights(update.rights)).encode()
+
+
+def decode_response(body: bytes) -> UpdateResult:
+    """Return the result in the leader's response. Raise `EndpointError` for any other body, such as a proxy's page."""
+    try:
+        document = json.loads(body)
+        outcomes = document["outcomes"]
+        return UpdateResult(
+            was_already_applied=document["replayed"],
+            element_outcomes=None if outcomes is None else list(map(ElementOutcome, outcomes)),
+        )
+    except (ValueError, KeyError, TypeError):
+        raise EndpointError(f"the leader answered {body[:200]!r}") from None
+
+
+def _encode_update(update: Update) -> list[object]:
+    return [update.sparql, update.using_graphs, update.using_named_graphs, update.must_change]
+
+
+def _decode_update(fields: Any) -> Update:
+    sparql, using, using_named, must_change = fields
+    return Update(str(sparql), tuple(map(str, using)), tuple(map(str, using_named)), must_change=bool(must_change))
+
+
+def _decode_request(body: bytes) -> Update:
+    try:
+        document = json.loads(body)
+        elements = Elements(
+            list(map(_decode_update, document["updates"])),
+            None if document["before"] is None else _decode_update(document["before"]),
+            list(map(parse_reading_time, document["times"])),
+            must_match=bool(document["must_match"]),
+            is_trial=bool(document["trial"]),
+        )
+        if len(elements.times) not in {0, len(elements.updates)}:
+            raise MalformedRequest("each element needs a time")
+        return replace(build_element_update(elements), rights=decode_rights(document))
+    except (ValueError, LookupError, TypeError, RecursionError) as error:
+        raise MalformedRequest(f"the body is not a list of forwarded elements: {error!r:.200}") from error
+
+
+class ForwardedElementGate:
+    """The HTTP handler that applies the elements of a follower's input."""
+
+    def __init__(self, write_executor: WriteExecutor) -> None:
+        self._write_executor = write_executor
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Apply the elements, and respond with their outcomes."""
+        require_forwarder(request)
+        update = _decode_request(await request.read_body())
+        if (key := read_idempotency_key(request)) is not None:
+            update = key.attach_to_write_request(update, request.client_access, "")
+        result = await self._write_executor.submit(update)
+        assert result is not None
+        document = {"replayed": result.was_already_applied, "outcomes": result.element_outcomes}
+        await response.send(200, JSON_CONTENT_TYPE, json.dumps(document).encode())

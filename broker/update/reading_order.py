@@ -1,0 +1,69 @@
+"""Finding the readings of an input that must not replace the present ones, for the setting `newest_by`.
+
+An element's time is the value of some property of some subject, which together are a *slot*. The element is *late* if
+it deletes a later time from that slot. A time in the future is not trusted: it never replaces a plausible time, and
+any reading replaces it. So the dataset ends with the same reading in whichever order the readings arrive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, TypeAlias
+
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.model import ElementOutcome
+from triplewire.broker.namespaces import XSD
+
+from .effects import Effect
+
+_Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
+
+_MAX_CLOCK_SKEW = timedelta(minutes=5)
+_TIME_DATATYPES = {NamedNode(f"{XSD}dateTime"), NamedNode(f"{XSD}dateTimeStamp")}
+_NO_TIME = datetime.min.replace(tzinfo=UTC)
+
+
+def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime]) -> dict[int, ElementOutcome]:
+    """Return the indexes of the elements that are late or from the future, in rising order, with that outcome.
+
+    `effects` are those of running all elements in order. An element that replaces the times of several slots, as of a
+    sensor and of its gateway, is late only if it is late for all of them.
+    """
+    horizon = datetime.now(UTC) + _MAX_CLOCK_SKEW
+    newest_by_slot: dict[_Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
+    outcomes = {}
+    for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
+        slots = [slot for slot, inserted_time in _list_times(effect.inserted) if inserted_time == time]
+        replaced: dict[_Slot, datetime] = {}
+        for slot, old_time in _list_times(effect.deleted):
+            if slot in slots:
+                replaced[slot] = max(replaced.get(slot, _NO_TIME), old_time if old_time <= horizon else _NO_TIME)
+        newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=_NO_TIME)
+        if time < newest:
+            outcomes[index] = ElementOutcome.LATE
+        elif time > horizon and newest != _NO_TIME:
+            outcomes[index] = ElementOutcome.FUTURE
+        else:
+            newest_by_slot.update(dict.fromkeys(slots, time if time <= horizon else _NO_TIME))
+    return outcomes
+
+
+def parse_reading_time(text: str) -> datetime:
+    """Parse an xsd:dateTime, which is in UTC unless it has a zone. Raise `ValueError` if Python cannot represent it."""
+    if "T24:" in text:
+        return parse_reading_time(text.replace("T24:", "T00:")) + timedelta(days=not text.startswith("9999"))
+    time = datetime.fromisoformat(text)
+    return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def _list_times(quads: Iterable[Quad]) -> Iterator[tuple[_Slot, datetime]]:
+    for quad in quads:
+        term = quad.object
+        if type(term) is Literal and term.datatype in _TIME_DATATYPES:
+            try:
+                time = parse_reading_time(term.value)
+            except ValueError:
+                continue
+            yield (quad.subject, quad.predicate, quad.graph_name), time
