@@ -159,7 +159,7 @@ def _check_client_certificate(path: str, config: ServerLogin, *, is_tls: bool) -
         raise ConfigError(f"{path}.certificate needs a URL with TLS: https, mqtts or kafka+ssl")
 
 
-def _check_input(path: str, input_: InputConfig) -> None:
+def _check_input_update(path: str, input_: InputConfig) -> None:
     if input_.update and (input_.jsap or input_.id):
         raise ConfigError(f"{path} takes either update, or jsap and id")
     if not input_.update.strip() and not (input_.jsap and input_.id):
@@ -168,6 +168,14 @@ def _check_input(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path}.types applies only to update; a JSAP file has the types in its forced bindings")
     if input_.format not in INPUT_FORMATS:
         raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
+    if input_.newest_by and input_.before:
+        raise ConfigError(f"{path}.newest_by does not apply with before, since each document replaces the previous one")
+
+
+def _check_input(path: str, input_: InputConfig) -> None:
+    _check_input_update(path, input_)
+    if input_.accept_refused and not input_.receive:
+        raise ConfigError(f"{path}.accept_refused applies only to posts, with receive = true")
     _check_input_limits(path, input_)
     if (kind := input_.kind) is not None:
         defaults = InputConfig()

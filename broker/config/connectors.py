@@ -106,8 +106,11 @@ class InputConfig(ConnectorConfig):
     max_silence_s: float = 0.0
     set_aside_bytes: int = 64 * 1024 * 1024
     client_id: str = ""
+    newest_by: str = ""
+    filters: bool = False
     must_change: bool = False
     receive: bool = False
+    accept_refused: bool = False
     every_s: float = 60.0
     headers: dict[str, str] = field(default_factory=dict)
     secret_header: str = ""

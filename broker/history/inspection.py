@@ -27,7 +27,10 @@ class FileSummary(NamedTuple):
 
 
 class Findings(NamedTuple):
-    """The signs of a mistake in a query. A `danger` can store false points, so it needs a confirmation."""
+    """The signs of a mistake in a query. A `danger` can store false points, so it needs a confirmation.
+
+    The `warning` is that the query has lost its rows.
+    """
 
     danger: str = ""
     warning: str = ""

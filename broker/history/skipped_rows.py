@@ -1,4 +1,4 @@
-"""The report of a history whose rows do not become points, as when an input stores its times as strings."""
+"""The report of a history that records little or nothing, as after a typo, or if its times are strings."""
 
 from __future__ import annotations
 
@@ -13,12 +13,21 @@ from .definition import HistoryDefinition
 
 log = logging.getLogger("triplewire.broker.history")
 
+_MAX_UPDATES_WITHOUT_ROWS = 10
+
 
 class SkippedRowMonitor:
-    """The `share` of a history's recent rows that were skipped, and the reason for the last one."""
+    """The `share` of a history's recent rows that were skipped, and the reason for the last one.
+
+    Attributes:
+        has_lost_rows: Whether the query has changed, and then had no rows although the history has points.
+        update_count: The number of updates since that change.
+    """
 
     def __init__(self, definition: HistoryDefinition) -> None:
         self.share = DropShare()
+        self.has_lost_rows = False
+        self.update_count = 0
         self._definition = definition
         self._last_reason = ""
 
@@ -31,7 +40,12 @@ class SkippedRowMonitor:
             log.warning("history %s skips a row: %s", self._definition.name, self._last_reason)
 
     def describe_problem(self) -> str:
-        """Return why most rows are skipped and what to do, or an empty string."""
+        """Return why the history records little or nothing and what to do, or an empty string."""
+        if self.has_lost_rows and self.share.is_empty and self.update_count >= _MAX_UPDATES_WITHOUT_ROWS:
+            return (
+                f"the changed query has had no rows for {self.update_count} updates; correct it, which recovers their "
+                "points, or set filters = true if that is intended"
+            )
         if not self.share.is_dropping_most:
             return ""
         return (

@@ -76,6 +76,7 @@ class PointTracker:
         self, delta: QuadDelta, dataset: DatasetView, time_ms: int
     ) -> tuple[Change | None, BindingsDelta | None]:
         """Return the change for an applied delta, and its changed rows. Raise `BrokerError` at a dataflow's limit."""
+        self.skipped_rows.update_count += 1
         displaced_rows = self._find_displaced_rows(delta, dataset) if delta.displaced else ()
         rows = self._find_changed_rows(delta, dataset)
         change = None if rows is None else self._build_change(rows, delta, time_ms)

@@ -80,6 +80,6 @@ async def _forward(forwarder: UpdateForwarder, post: Post, *, is_for_writer: boo
     response_body = await forwarder.post_to_journal_route(SUBPATH, b"%b\n%b" % (line.encode(), post.body))
     try:
         document = json.loads(response_body)
-        return PostOutcome(*(document[name] for name in PostOutcome._fields))
+        return PostOutcome(**{name: document[name] for name in PostOutcome._fields if name in document})
     except (ValueError, KeyError, TypeError):  # a proxy may send a page of its own with status 200
         raise EndpointError(f"the leader answered {response_body[:200]!r}") from None

@@ -12,7 +12,7 @@ _ALARMING_CONSECUTIVE_DROPS = 10
 class DropShare:
     """The share of dropped items in the last groups, such as messages, that together have at least 100 items.
 
-    One thread records, and any thread may read `is_dropping_most`.
+    One thread records, and any thread may read the properties.
     """
 
     def __init__(self) -> None:
@@ -24,6 +24,11 @@ class DropShare:
         """Whether most of the recent items were dropped, or the last few groups completely."""
         alarming_count = max(_MIN_ALARMING_DROPS, self._item_count // 2 + 1)
         return self._dropped_count >= alarming_count or self._consecutive_count >= _ALARMING_CONSECUTIVE_DROPS
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no item has been counted."""
+        return not self._item_count
 
     def record(self, item_count: int, dropped_count: int) -> None:
         """Count a group of items that have arrived together."""

@@ -77,18 +77,22 @@ def list_messages(name: str, numbers: list[dict[str, int]], url: str, access: Cr
 def retry(name: str, numbers: list[dict[str, int]], url: str, access: CredentialAndTlsOptions) -> None:
     """Apply the messages that an input has set aside, oldest first, with its current settings.
 
-    Each is applied once, even if the command is interrupted or repeated. Those that are refused again stay, and the
-    exit status is then 1. NUMBERS select messages; the default is all.
+    Each is applied once, even if the command is interrupted or repeated. Elements that are refused again or match
+    nothing stay, and the exit status is then 1. NUMBERS select messages; the default is all.
 
-    An update that replaces a value will replace a newer one too, unless it compares the times.
+    An update that replaces a value will replace a newer one too, unless the input has the setting newest_by.
     """
     totals: Counter[str] = Counter()
+    element_totals: Counter[str] = Counter()
     last_refusal = ""
     for page in _request_pages("POST", url, access, _build_messages_path(name), numbers):
         totals.update({count: page[count] for count in ("applied", "unchanged", "refused")})
+        element_totals.update(page.get("elements", {}))
         last_refusal = page["last_refusal"] or last_refusal
     unchanged = f", of which {totals['unchanged']} changed nothing" if totals["unchanged"] else ""
     print(f"applied {format_count(totals['applied'], 'message')}{unchanged}", file=sys.stderr)
+    if counts := [f"{count} {outcome}" for outcome, count in element_totals.items() if count]:
+        print(f"elements: {', '.join(counts)}", file=sys.stderr)
     if totals["refused"]:
         raise click.ClickException(
             f"refused again, and still set aside: {format_count(totals['refused'], 'message')}; "

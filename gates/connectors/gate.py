@@ -83,13 +83,15 @@ def _read_numbers(request: HttpRequest) -> range:
 
 def _describe_message(stored: SetAsideMessage) -> dict[str, Any]:
     message = stored.message
-    description = {
+    description: dict[str, Any] = {
         "number": stored.number,
         "time": None if message.timestamp is None else message.timestamp.isoformat(timespec="milliseconds"),
         "topic": message.topic,
         "key": message.kafka_record_key,
         "reason": stored.reason,
     }
+    if stored.element_names is not None:
+        description["elements"] = [*stored.element_names.values()]
     try:
         return {**description, "body": message.body.decode()}
     except UnicodeDecodeError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from triplewire.broker.config import Config
@@ -28,11 +29,21 @@ class Post(NamedTuple):
 
 
 class PostOutcome(NamedTuple):
-    """The numbers of a message's `applied` and `skipped` elements. It is `replayed` if its key had been applied."""
+    """The response to a post.
+
+    Attributes:
+        applied: The number of elements for which the update has run, even if it has matched nothing.
+        skipped: The number of elements that lack a value.
+        replayed: Whether an earlier post with the same key had been applied.
+        elements: The number of elements with each outcome, unless those are unknown or the sender may not learn them.
+        reason: The reason why the message or some of its elements are set aside, or an empty string.
+    """
 
     applied: int
     skipped: int
     replayed: bool = False
+    elements: Mapping[str, int] | None = None
+    reason: str = ""
 
 
 def read_secret_hash(path: str, config: InputConfig) -> bytes:

@@ -60,13 +60,14 @@ class PostGate:
             self._connectors.count_unread_post(name, error)
             raise
         post = Post(name, body, access.rights, access.client_id, "" if key is None else key.text)
-        await send_outcome(response, await self._deliver(post))
+        outcome = await self._deliver(post)
+        await send_outcome(response, outcome, 202 if outcome.reason and config.accept_refused else 200)
 
 
-async def send_outcome(response: HttpResponse, outcome: PostOutcome) -> None:
-    """Respond to a post whose update has been applied."""
+async def send_outcome(response: HttpResponse, outcome: PostOutcome, status: int = 200) -> None:
+    """Respond to a post whose elements have been applied or set aside."""
     headers = [(IDEMPOTENT_REPLAYED_HEADER, "true")] if outcome.replayed else []
-    await response.send(200, JSON_CONTENT_TYPE, json.dumps(outcome._asdict()).encode(), headers)
+    await response.send(status, JSON_CONTENT_TYPE, json.dumps(outcome._asdict()).encode(), headers)
 
 
 def _read_input_name(request: HttpRequest) -> str:

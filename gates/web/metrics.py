@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Any
 
-from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
@@ -171,6 +171,7 @@ class BrokerMetrics:
         yield from collect_component_failure_gauge(state.get("problems"), self._components)
         yield create_build_info_metric("triplewire_")
         yield from _collect_subscription_count_gauges(state.get("kinds", ()))
+        yield from _collect_element_counter(state.get("inputs", {}).get("of", {}))
         for path, name, description in self._definitions:
             value: Any = state
             for key in path.split("."):
@@ -190,6 +191,18 @@ def collect_component_failure_gauge(
     for part in components:
         gauge.add_metric([part], float(part in problems))
     yield gauge
+
+
+def _collect_element_counter(inputs: dict[str, dict[str, Any]]) -> Iterator[Metric]:
+    """Yield the number of elements that each running input has processed, by outcome."""
+    if not inputs:
+        return
+    description = "Elements of input messages, by outcome"
+    counter = CounterMetricFamily("triplewire_input_elements_total", description, labels=["input", "outcome"])
+    for name, state in inputs.items():
+        for outcome, count in state["elements"].items():
+            counter.add_metric([name, outcome], count)
+    yield counter
 
 
 def _collect_subscription_count_gauges(kinds: Iterable[dict[str, Any]]) -> Iterator[Metric]:

@@ -28,26 +28,23 @@ REPLACEMENT = (
     "WHERE {{ {values} OPTIONAL {{ {s} e:value ?v0 ; e:time ?t0 }} }}"
 )
 TEMPLATE = REPLACEMENT.format(s="?s", v="?v", t="?t", values="")
+# Version 0.4.0 has no `newest_by`, and its recipe compares the times in the update.
+COMPARING_TEMPLATE = REPLACEMENT.format(s="?s", v="?v", t="?t", values="FILTER(!BOUND(?t0) || ?t0 <= ?t)")
 SETTINGS = """
 [sparql.prefixes]
 e = "http://e/"
 
 [history.values]
-query = "SELECT ?s ?t ?v {{ ?s e:value ?v ; e:time ?t }}"
+query = "SELECT ?s ?t ?v { ?s e:value ?v ; e:time ?t }"
 key = "s"
 value = "v"
 time = "t"
-
-[inputs.reports]
-url = "mqtt://127.0.0.1:{port}/{name}/reports"
-each = "readings"
-update = "{template}"
+"""
+INPUT_SETTINGS = """
+[inputs.{topic}]
+url = "mqtt://127.0.0.1:{port}/{name}/{topic}"
 types = {{s = "iri", v = "xsd:decimal", t = "xsd:dateTime"}}
-
-[inputs.readings]
-url = "mqtt://127.0.0.1:{port}/{name}/readings"
-update = "{template}"
-types = {{s = "iri", v = "xsd:decimal", t = "xsd:dateTime"}}
+{more}
 """
 
 
@@ -76,14 +73,14 @@ def send_requests(broker, _, readings):
     return 0
 
 
-def send_report(broker, publish, readings):
-    publish(f"{broker.name}/reports", json.dumps({"readings": readings}))
+def send_report(broker, publish, readings, topic="reports"):
+    publish(f"{broker.name}/{topic}", json.dumps({"readings": readings}))
     return 1
 
 
-def send_messages(broker, publish, readings):
+def send_messages(broker, publish, readings, topic="readings"):
     for reading in readings:
-        publish(f"{broker.name}/readings", json.dumps(reading))
+        publish(f"{broker.name}/{topic}", json.dumps(reading))
     return len(readings)
 
 
@@ -92,8 +89,10 @@ WAYS = {
     "HTTP, one operation with VALUES": send_values,
     f"HTTP, {SENSORS} operations": send_operations,
     "MQTT, one message with `each`": send_report,
+    "MQTT, one message with `each`, keeping the newest": partial(send_report, topic="newest_reports"),
     "HTTP, a request for each reading": send_requests,
     "MQTT, a message for each reading": send_messages,
+    "MQTT, a message for each reading, keeping the newest": partial(send_messages, topic="newest_readings"),
 }
 
 
@@ -106,7 +105,14 @@ def generate_reports():
 
 def start_broker(folder, name, executable, mqtt_port):
     settings = folder / f"{name}.toml"
-    settings.write_text(SETTINGS.format(port=mqtt_port, name=name, template=TEMPLATE), encoding="utf-8")
+    plain = f'update = "{TEMPLATE}"'
+    newest = f'{plain}\nnewest_by = "t"' if name == "current" else f'update = "{COMPARING_TEMPLATE}"'
+    each = '\neach = "readings"'
+    inputs = {"reports": plain + each, "readings": plain, "newest_reports": newest + each, "newest_readings": newest}
+    sections = [
+        INPUT_SETTINGS.format(port=mqtt_port, name=name, topic=topic, more=more) for topic, more in inputs.items()
+    ]
+    settings.write_text(SETTINGS + "".join(sections), encoding="utf-8")
     return MeasuredBroker(name, executable, ["--config", str(settings), "--data", str(folder / name)])
 
 
@@ -129,7 +135,7 @@ def test_reports_cpu_time_of_a_reading_by_the_way_of_sending(tmp_path):
             for name, executable in list_executables().items()
         ]
         publish = partial(stack.enter_context(connect_publisher(mosquitto.port)).publish, qos=1)
-        while mosquitto.log.read_text().count("SUBACK") < 2 * len(brokers):
+        while mosquitto.log.read_text().count("SUBACK") < 4 * len(brokers):
             time.sleep(0.1)
         for number in range(1 + ROUNDS):  # the first round warms up
             for way, send in WAYS.items():

@@ -42,6 +42,7 @@ class HistoryChange(Change):
         self._is_start = transition.reason is Reason.START
         self._ages = AgesInFile(context.config.store.data or context.config.store.history_directory)
         self._names_with_held_age: set[str] = set()
+        self._names_without_rows: set[str] = set()
         self._switch: HistorySwitch
 
     # --- planning, in a thread ----------------------------------------------------------------------------------
@@ -61,6 +62,7 @@ class HistoryChange(Change):
             danger, warning = self._inspect_query(definition)
             if warning:
                 self.warnings.append(warning)
+                self._names_without_rows.add(name)
             if danger:
                 self.confirmations.append(danger)
                 if self._transition.must_hold:  # the history catches up from the journal later
@@ -150,3 +152,5 @@ class HistoryChange(Change):
     def adopt(self) -> None:
         """Allow the histories' writers to apply the new definitions to their files."""
         self._switch.adopt(self._names_with_held_age)
+        for name in self._names_without_rows:
+            self._recorder.histories[name].tracker.skipped_rows.has_lost_rows = True

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
@@ -33,10 +32,3 @@ def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], c
     except (ProfileError, RequestError) as error:
         raise InvalidSetting(setting, error.description) from error
     return update
-
-
-def prepend_update(before: Update, elements: Update | None) -> Update:
-    """Return one atomic update that runs `before`, and then the combined update of any elements."""
-    if elements is None:
-        return before
-    return replace(elements, sparql=f"{before.sparql} ;\n{elements.sparql}")

@@ -2,39 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
-from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError, RequestTooLarge
-from triplewire.broker.model import Update
+from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError, RequestError, RequestTooLarge
+from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.connectors.message import InputMessage
 
 from . import senml
-from .batch_warning import warn_if_batches_lose_points
 from .configured_update import load_configured_update
 from .conversion_digest import digest_conversion
 from .documents import check_size, parse_pages
+from .elements import ConvertedMessage, Element
+from .excerpts import build_excerpt
 from .paths import MessagePathContext, compile_json_elements_path
 from .prepared_template import PreparedTemplate
+from .reading_checks import check_readings
 from .repeated_hour import resolve_repeated_hour
 from .snapshot import load_before_update
 from .values import ValueReader
 
-
-class MessageConversionResult(NamedTuple):
-    """The SPARQL updates built from one message, and the number of its JSON elements that were skipped.
-
-    `before` must run first, in the same transaction, and only if none of the elements is left out.
-    """
-
-    updates: Sequence[Update]
-    skipped_element_count: int = 0
-    before: Update | None = None
+_MIN_EXCERPT_BODY_BYTES = 4096
 
 
 class MessageToUpdateConverter:
@@ -74,28 +69,54 @@ class MessageToUpdateConverter:
             raise ConfigError(f"{path}.each = {each!r}: {error}") from error
         self._value_reader = ValueReader(path, config, self._update_variables, self._profile.namespaces)
         self._needs_parsed_json_body = bool(each) or self._value_reader.needs_parsed_json_body
-        if broker_config is not None:
-            sparql = self._profile.updates[self._update_id].sparql
-            warn_if_batches_lose_points(path, sparql, config.batch, broker_config)
+        self._time_name = config.newest_by.removeprefix("?")
+        self._required_names = [name for name, variable in self._update_variables.items() if variable.is_required]
+        sparql = self._profile.updates[self._update_id].sparql
+        check_readings(path, config, sparql, self._value_reader.time_names, broker_config or Config())
 
-    def convert(self, message: InputMessage) -> MessageConversionResult:
-        """Build the SPARQL updates for a message by filling the configured update's variables with its values.
+    def convert(self, message: InputMessage, element_ids: Container[str] | None = None) -> ConvertedMessage:
+        """Build an update for each element of a message, or leave the element out if a value is missing or invalid.
+
+        With `element_ids`, the result has only those elements, each of which can be applied without the others.
 
         Raises:
-            MalformedRequest: If a value is missing or invalid.
+            MalformedRequest: If the message has no list of elements.
             RequestTooLarge: If the message exceeds `document_bytes` or `elements`.
         """
-        if message.is_mqtt_retained and not self._config.retained:
-            return MessageConversionResult([], skipped_element_count=1)
-        check_size(message.body, self._config)
-        pages, json_error = parse_pages(message.body, self._config) if self._needs_parsed_json_body else ([None], "")
-        try:
-            if self._find_json_elements is not None:
-                return self._convert_elements(self._list_elements(message, pages))
-            values = self._value_reader.read(MessagePathContext(message, pages[0], pages[0]))
-            return MessageConversionResult([self._fill_update(values)], before=self._before)
-        except ValueError as error:
-            raise MalformedRequest(f"{error}{json_error}") from error
+        config = self._config
+        if message.is_mqtt_retained and not config.retained:
+            unwanted = Element(MessagePathContext(message, None, None))
+            unwanted.leave_out(ElementOutcome.SKIPPED, "the message is retained")
+            return ConvertedMessage(message, [unwanted], filters=True)
+        check_size(message.body, config)
+        pages, json_error = parse_pages(message.body, config) if self._needs_parsed_json_body else ([None], "")
+        if self._find_json_elements is None:
+            elements = [Element(MessagePathContext(message, pages[0], pages[0]))]
+            may_skip = config.filters and not json_error
+        else:
+            try:
+                elements = list(map(Element, self._list_elements(message, pages)))
+            except ValueError as error:
+                raise MalformedRequest(f"{error}{json_error}") from error
+            may_skip = True
+        # A snapshot would delete the thing whose element it skips.
+        self._convert_elements(elements, json_error, may_skip=may_skip and self._before is None)
+        if element_ids is not None:
+            return ConvertedMessage(message, [element for element in elements if element.compute_id() in element_ids])
+        is_atomic = config.receive and not config.accept_refused
+        return ConvertedMessage(message, elements, self._before, is_atomic, config.filters)
+
+    def shorten(self, converted: ConvertedMessage, kept: Collection[Element]) -> InputMessage:
+        """Return a large message without the elements that are not `kept`, unless the kept ones depend on those."""
+        message = converted.message
+        if len(message.body) < _MIN_EXCERPT_BODY_BYTES:
+            return message
+        with suppress(RecursionError, RequestError):
+            excerpt = replace(message, body=build_excerpt(converted.elements, kept))
+            copies = self.convert(excerpt, {element.compute_id() for element in kept}).elements
+            if [element.values for element in copies] == [element.values for element in kept]:
+                return excerpt
+        return message
 
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
@@ -122,24 +143,29 @@ class MessageToUpdateConverter:
             contexts += [MessagePathContext(message, page, element, name) for name, element in elements]
         return contexts
 
-    def _convert_elements(self, contexts: Sequence[MessagePathContext]) -> MessageConversionResult:
-        required = [name for name, variable in self._update_variables.items() if variable.is_required]
-        rows = []
-        updates = []
-        missing = None
+    def _convert_elements(self, elements: Sequence[Element], json_error: str, *, may_skip: bool) -> None:
+        for element in elements:
+            try:
+                element.values = self._value_reader.read(element.context)
+            except ValueError as error:
+                element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")
+        if self._config.zone:
+            resolve_repeated_hour([element.values for element in elements if element.values is not None])
+        for element in elements:
+            if (values := element.values) is None:
+                continue
+            if may_skip and (absent := [name for name in self._required_names if values[name] is None]):
+                element.leave_out(ElementOutcome.SKIPPED, f"?{absent[0]} needs a value")
+                continue
+            try:
+                element.update = self._fill_update(values)
+                if self._time_name:
+                    element.time = self._parse_time(values[self._time_name])
+            except ValueError as error:
+                element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")
+
+    def _parse_time(self, value: object) -> datetime:
         try:
-            for context in contexts:
-                rows.append(self._value_reader.read(context))  # noqa: PERF401 - an error names the element
-            if self._config.zone:
-                resolve_repeated_hour(rows)
-            for context, values in zip(contexts, rows, strict=True):  # noqa: B007 - as above
-                absent = [variable for variable in required if values[variable] is None]
-                if absent and self._before is None:  # a snapshot would delete the thing whose element it skips
-                    missing = absent[0]
-                else:
-                    updates.append(self._fill_update(values))
-        except ValueError as error:
-            raise ValueError(f"element {context.element_key_or_index!r:.50}: {error}") from error
-        if not updates and missing is not None:
-            raise ValueError(f"no element has all required values; ?{missing} needs a value")
-        return MessageConversionResult(updates, len(contexts) - len(updates), self._before)
+            return parse_reading_time(str(value.get("value") if isinstance(value, dict) else value))
+        except ValueError:
+            raise ValueError(f"?{self._time_name}: newest_by needs a time in the years 1 to 9999") from None

@@ -34,6 +34,7 @@ class ValueReader:
 
     Attributes:
         needs_parsed_json_body: Whether a path leads into the JSON of a message.
+        time_names: The variables whose values are times.
 
     Raises:
         ConfigError: A path, `times` or `zone` can never apply to a message.
@@ -47,6 +48,12 @@ class ValueReader:
             name: expand_iri(variable.datatype, namespaces) for name, variable in variables.items() if variable.datatype
         }
         self.needs_parsed_json_body = any(compiled.needs_parsed_json_body for compiled in self._paths.values())
+        self.time_names = {
+            name
+            for name in variables
+            if self._datatypes.get(name) in _DATETIME_DATATYPES
+            or (name not in self._datatypes and config.bindings.get(name) == "$time")
+        }
         self._timestamp_parser = MessageTimestampParser(path, config)
         if (config.times or config.zone) and _DATETIME_DATATYPES.isdisjoint(self._datatypes.values()):
             raise ConfigError(

@@ -9,6 +9,7 @@ from a *topic* (MQTT or Kafka), or from a *feed* (a URL that is polled).
   topic or a feed is read in a loop (`source_intake.py`), which passes the messages to an *applier* (`ordered.py`).
   `feed.py` wraps that applier to skip a document that was applied already.
 - The *retrier* applies set-aside messages on request (`retry.py`).
+- All three ways end in `application.py`, which gives each *element* of a message one outcome.
 - The *switch* has the settings, and lets a reload replace them between two updates (`settings.py`).
-- The *ledger* counts what has become of each message, and stores the refused ones (`ledger.py`).
+- The *ledger* counts what has become of each element, and stores the dropped ones (`ledger.py`).
 """

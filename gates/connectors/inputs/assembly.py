@@ -11,6 +11,7 @@ from .attempts import Attempts
 from .feed import FeedApplier
 from .input import InputConnector
 from .journaled_keys import JournaledKeyExecutor
+from .keyed_writes import KeyedWrites
 from .ledger import InputLedger
 from .ordered import OrderedApplier
 from .post_intake import PostIntake
@@ -31,14 +32,15 @@ def assemble_input(
         ConfigError: A file or a library is missing.
     """
     switch = SettingsSwitch(settings)
+    keyed_writes = KeyedWrites(writes, recognizes_keys)
     if settings.config.kind is POST:
-        return _assemble_for_posts(name, switch, state, writes)
+        return _assemble_for_posts(name, switch, state, keyed_writes)
     assemble = _assemble_for_feed if settings.config.kind is FEED else _assemble_for_topic
-    return assemble(name, switch, state, writes, recognizes_keys=recognizes_keys)
+    return assemble(name, switch, state, keyed_writes)
 
 
 def _assemble_for_posts(
-    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites
 ) -> InputConnector:
     ledger = InputLedger(name, state, switch)
     intake = PostIntake(state, switch, ledger, writes)
@@ -46,18 +48,18 @@ def _assemble_for_posts(
 
 
 def _assemble_for_topic(
-    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites
 ) -> InputConnector:
     source = create_source(f"inputs.{name}", switch.current.config, state)
     ledger = InputLedger(name, state, switch)
     attempts = Attempts(name, switch)
-    submitter = UpdateSubmitter(writes, switch, attempts, recognizes_keys=recognizes_keys)
+    submitter = UpdateSubmitter(writes, switch, attempts)
     intake = SourceIntake(source, OrderedApplier(submitter, state, ledger, attempts), switch, ledger, attempts)
     return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
 
 
 def _assemble_for_feed(
-    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites
 ) -> InputConnector:
     from triplewire.gates.connectors.transports import feed  # only feeds need httpx
 
@@ -67,7 +69,9 @@ def _assemble_for_feed(
     switch.add_listener(lambda settings: source.restart(settings.config.every_s))
     ledger = InputLedger(name, state, switch, mask=SecretMask(source.client.secrets), reports_last_refusal=True)
     attempts = Attempts(name, switch)
-    submitter = UpdateSubmitter(JournaledKeyExecutor(writes), switch, attempts, recognizes_keys=recognizes_keys)
+    submitter = UpdateSubmitter(
+        KeyedWrites(JournaledKeyExecutor(writes.executor), writes.recognizes_keys), switch, attempts
+    )
     applier = FeedApplier(OrderedApplier(submitter, state, ledger, attempts), state, ledger, attempts)
     intake = SourceIntake(source, applier, switch, ledger, attempts)
     retrier = SetAsideRetrier(state, switch, ledger, writes, source.is_settled)

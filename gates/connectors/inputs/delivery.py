@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from triplewire.broker.model import Update
+from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.message import InputMessage
 
 from .settings import InputSettings
@@ -17,8 +17,8 @@ class DeliveryState(enum.Enum):
     """The state of a message. A message that is no longer pending can be acknowledged."""
 
     PENDING = enum.auto()
-    APPLIED = enum.auto()  # also if the message had nothing to apply
-    REFUSED = enum.auto()
+    APPLIED = enum.auto()  # also if it had nothing to apply, or if some elements are set aside
+    REFUSED = enum.auto()  # set aside as a whole
 
 
 @dataclass(slots=True)
@@ -28,7 +28,8 @@ class Delivery:
     Attributes:
         idempotency_key: The key of the message's update, which stays the same if the message is converted again.
         may_be_applied: Whether an earlier delivery, or an attempt with an unknown outcome, may have been applied.
-        converted_with: The settings that `updates` and `skipped_element_count` come from, or None before conversion.
+        converted_with: The settings that `converted` comes from, or None before conversion.
+        converted: The message's elements, unless it could not be split into any.
     """
 
     message: InputMessage
@@ -36,9 +37,7 @@ class Delivery:
     idempotency_key: str = ""
     may_be_applied: bool = False
     converted_with: InputSettings | None = None
-    updates: Sequence[Update] = ()
-    skipped_element_count: int = 0
-    before: Update | None = None
+    converted: ConvertedMessage | None = None
 
 
 class DeliveryApplier(Protocol):

@@ -6,6 +6,7 @@ key, so the store decides whether it was applied, also after a crash or a takeov
 
 - A document that returns after another one is applied again, but not if the other one is still set aside.
 - After a correction of the update, the current document is applied again. Another URL or interval has no such effect.
+  The document's set-aside elements are then deleted.
 - A document that is set aside is tried again after each start and reload, and replaces its stored copy. The
   operator's retry waits for that, so that the two do not both apply it.
 """
@@ -45,19 +46,19 @@ class FeedApplier:
         body = document.message.body
         digest = (await asyncio.to_thread(hashlib.sha256, body)).hexdigest()
         delivery_id = f"{identify_feed(settings.config.url)} {digest}-{settings.converter.digest}"
-        state = DeliveryState.APPLIED
-        if delivery_id != self._applied_delivery_id:
-            is_repeated = await self._attempts.repeat(
-                partial(self._state_file.call, self._state_file.repeat_last_delivery, delivery_id)
-            )
-            version = Delivery(replace(document.message, delivery_id=delivery_id, is_first_delivery=not is_repeated))
-            self._applied_delivery_id = ""
-            await self._applier.apply_next([version], settings)
-            state = version.state
-        if state is DeliveryState.APPLIED:
+        if delivery_id == self._applied_delivery_id:
+            document.state = DeliveryState.APPLIED
+            return
+        is_repeated = await self._attempts.repeat(
+            partial(self._state_file.call, self._state_file.repeat_last_delivery, delivery_id)
+        )
+        version = Delivery(replace(document.message, delivery_id=delivery_id, is_first_delivery=not is_repeated))
+        self._applied_delivery_id = ""
+        await self._applier.apply_next([version], settings)
+        is_incomplete = version.converted is not None and version.converted.is_incomplete_snapshot
+        if version.state is DeliveryState.APPLIED and not is_incomplete:
             self._applied_delivery_id = delivery_id
-        if state is not DeliveryState.PENDING:
-            await self._attempts.repeat(
-                partial(self._ledger.remove_copies, body, keeps_newest=state is DeliveryState.REFUSED)
-            )
-        document.state = state
+        if version.state is not DeliveryState.PENDING:
+            await self._attempts.repeat(partial(self._ledger.remove_copies, body, version.idempotency_key))
+        document.converted = version.converted
+        document.state = version.state

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-import logging
+import sys
 import time
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.model import UpdateResult
+from triplewire.broker.model import ElementOutcome
+from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
-from triplewire.gates.connectors.state.set_aside import Refusal
+from triplewire.gates.connectors.state.set_aside import Part, Refusal, digest_body
 
+from .future_readings import FutureReadingMonitor, describe_future_reading
 from .refusals import RefusalMonitor
 from .settings import SettingsSwitch
 
 if TYPE_CHECKING:
     from .secret_mask import SecretMask
-
-log = logging.getLogger("triplewire.gates.connectors")
 
 _MASKED_EXCERPT_BYTES = 10_000  # far more than the log quotes, so that no secret is cut in two
 
@@ -32,9 +32,17 @@ class _Counters:
     skipped: int = 0  # elements that lack a value, and unwanted retained messages
 
 
-def has_changed_nothing(result: UpdateResult | None) -> bool:
-    """Return whether an update is known to have had no effect. A remote store does not report the change."""
-    return result is not None and result.delta is not None and not result.delta
+def describe_dropped(message: InputMessage, elements: Sequence[Element]) -> Refusal:
+    """Return the record of a message's dropped elements, with the reason of the first refused one, or of the first."""
+    first = next((element for element in elements if element.outcome is ElementOutcome.REFUSED), elements[0])
+    other_count = sum(element.reason != first.reason for element in elements)
+    reason = f"{first.reason} (and {other_count} more)" if other_count else first.reason
+    return Refusal(message, reason, is_refused=first.outcome is ElementOutcome.REFUSED)
+
+
+def _count_elements(converted: ConvertedMessage | None) -> int:
+    """Count a message's elements. A message that could not be split into any counts as one."""
+    return 1 if converted is None else len(converted.elements) or 1
 
 
 class InputLedger:
@@ -59,6 +67,10 @@ class InputLedger:
         self._settings = settings
         self._mask = mask
         self._counters = _Counters()
+        self._is_snapshot_incomplete = False
+        self._element_counts = dict.fromkeys(ElementOutcome, 0)
+        self._future_readings = FutureReadingMonitor(input_name)
+        settings.add_listener(lambda _: self._future_readings.forget())
         self._refusals = RefusalMonitor(
             input_name, is_persistent=state_file.is_persistent, reports_last_refusal=reports_last_refusal
         )
@@ -68,6 +80,8 @@ class InputLedger:
         set_aside = self._state_file.set_aside.summary
         return {
             **asdict(self._counters),
+            "elements": {outcome.value: count for outcome, count in self._element_counts.items()},
+            "last_unmatched": self._refusals.last_unmatched,
             "refused": self._refusals.refused_count,
             "last_refusal": self._refusals.last_refusal,
             "set_aside": set_aside.message_count,
@@ -76,8 +90,12 @@ class InputLedger:
         }
 
     def describe_problem(self) -> str:
-        """Return what is wrong with the refused messages and what to do, or an empty string."""
-        return self._refusals.describe_problem(self._state_file.set_aside.summary, self._max_set_aside_bytes)
+        """Return what is wrong with the dropped elements or with their times and what to do, or an empty string."""
+        problem = self._refusals.describe_problem(self._state_file.set_aside.summary, self._max_set_aside_bytes)
+        if self._is_snapshot_incomplete and not problem:
+            reason = self._refusals.last_refusal or "before the start"
+            problem = f"the current document has a refused element ({reason}), so `before` has not run"
+        return "; ".join(filter(None, (problem, self._future_readings.describe_problem())))
 
     # --- counting -----------------------------------------------------------------------------------------------
 
@@ -85,29 +103,34 @@ class InputLedger:
         """Note that a new message has ended the input's silence."""
         self.last_arrival_at = time.monotonic()
 
-    def count_applied(self, message: InputMessage, skipped_element_count: int, *, has_effect: bool) -> None:
-        """Count a message that was not refused, and log some of those that have changed nothing."""
-        counters = self._counters
+    def count_applied(self, converted: ConvertedMessage) -> None:
+        """Count a message whose elements have their outcomes, and log some of the dropped ones."""
+        counters, message = self._counters, converted.message
         counters.taken += 1
-        counters.skipped += skipped_element_count
         self._refusals.is_timing_out = False
-        if has_effect:
+        outcomes = [element.outcome for element in converted.elements if element.outcome is not None]
+        if outcomes and outcomes.count(ElementOutcome.CHANGED) == len(outcomes):
+            self._element_counts[ElementOutcome.CHANGED] += len(outcomes)
             return
-        counters.unchanged += 1
-        counters.last_unchanged = message.topic[:200]
-        # A repeated reading is normal, so only the 1st, 10th, 100th, ... is logged.
-        if str(counters.unchanged).rstrip("0") == "1":
-            log.warning(
-                "the input %s: the message %r of %.200s changed nothing (%d so far)",
-                self._input_name,
-                self._hide_in_body(message.body[:_MASKED_EXCERPT_BYTES])[:100],
-                message.topic,
-                counters.unchanged,
-            )
+        for outcome in outcomes:
+            self._element_counts[outcome] += 1
+        counters.skipped += outcomes.count(ElementOutcome.SKIPPED)
+        if dropped := converted.dropped:
+            self._log_refusal(describe_dropped(message, dropped))
+        if ElementOutcome.FUTURE in outcomes:
+            self._future_readings.record(self.hide_in_text(describe_future_reading(converted)))
+        has_effect = ElementOutcome.CHANGED in outcomes or converted.is_snapshot_changed
+        if not has_effect and {*outcomes} != {ElementOutcome.SKIPPED}:
+            counters.unchanged += 1
+            counters.last_unchanged = message.topic[:200]
 
-    def count_refused(self, refusal: Refusal) -> None:
-        """Count a refused message, and log some of them."""
+    def count_refused(self, refusal: Refusal, converted: ConvertedMessage | None = None) -> None:
+        """Count a message of which nothing was applied because of an error, and log some of them."""
         self._counters.taken += 1
+        self._element_counts[ElementOutcome.REFUSED] += _count_elements(converted)
+        self._log_refusal(refusal)
+
+    def _log_refusal(self, refusal: Refusal) -> None:
         self._refusals.record_refusal(self._hide_in_refusal(refusal, _MASKED_EXCERPT_BYTES))
 
     def count_redelivered(self) -> None:
@@ -118,13 +141,16 @@ class InputLedger:
         """Note that a message was refused because its update takes too long."""
         self._refusals.is_timing_out = True
 
-    def record_outcome(self, *, is_refused: bool) -> bool:
-        """Track the share of recent messages that were refused. Call this in the order of their arrival.
+    def record_outcome(self, converted: ConvertedMessage | None, *, is_refused: bool) -> bool:
+        """Track the share of recent elements that were dropped. Call this in the order of the messages' arrival.
 
-        Return whether so many were refused that the caller should call `mark_urgent`.
+        Return whether so many were dropped that the caller should call `mark_urgent`.
         """
-        self._refusals.record_outcome(is_refused=is_refused)
-        return is_refused and self._refusals.is_refusing_most
+        self._is_snapshot_incomplete = not is_refused and converted is not None and converted.is_incomplete_snapshot
+        count = _count_elements(converted)
+        dropped_count = count if is_refused else 0 if converted is None else len(converted.dropped)
+        self._refusals.record_outcome(count, dropped_count)
+        return bool(dropped_count) and self._refusals.is_dropping_most
 
     def forget_outcomes(self) -> None:
         """Stop reporting the recent refusals, because the operator has dealt with them."""
@@ -138,18 +164,50 @@ class InputLedger:
             messages = self._state_file.set_aside
             await self._state_file.call(lambda: messages.add(list(map(self._hide_in_refusal, refusals)), max_bytes))
 
+    async def set_aside_parts(self, converted: ConvertedMessage, delivery_key: str, *, is_moved: bool = False) -> None:
+        """Store the `unstored` elements of a message, the refused ones apart from the others.
+
+        Elements that are moved out of a stored message may exceed `set_aside_bytes`, so that a retry loses nothing.
+        """
+        if max_bytes := sys.maxsize if is_moved else self._max_set_aside_bytes:
+            messages = self._state_file.set_aside
+            await self._state_file.call(lambda: messages.add(self._build_parts(converted, delivery_key), max_bytes))
+        for element in converted.unstored:
+            element.is_set_aside = True
+
+    def _build_parts(self, converted: ConvertedMessage, delivery_key: str) -> list[Refusal]:
+        refusals = []
+        for is_refused in False, True:
+            elements = [each for each in converted.unstored if (each.outcome is ElementOutcome.REFUSED) == is_refused]
+            if elements:
+                names = {each.compute_id(): self._hide_in_name(each.context.element_key_or_index) for each in elements}
+                part = Part(names, delivery_key, digest_body(converted.message.body))
+                excerpt = self._settings.current.converter.shorten(converted, elements)
+                refusals.append(self._hide_in_refusal(describe_dropped(excerpt, elements)._replace(part=part)))
+        return refusals
+
     async def mark_urgent(self) -> None:
         """Report the stored messages as a problem until they are applied or discarded, even after a restart."""
         if self._max_set_aside_bytes:
             await self._state_file.call(self._state_file.set_aside.mark_urgent)
 
-    async def remove_copies(self, body: bytes, *, keeps_newest: bool) -> None:
-        """Delete the stored messages with this body, or all but the newest of them."""
+    async def remove_copies(self, body: bytes, delivery_key: str) -> None:
+        """Delete the stored messages with this body and their parts, except for those of one delivery.
+
+        A snapshot also supersedes the parts of all other documents.
+        """
         messages = self._state_file.set_aside
+        is_snapshot = bool(self._settings.current.config.before)
+
+        def remove() -> None:
+            messages.remove_copies(self._hide_in_body(body), None if is_snapshot else digest_body(body), delivery_key)
+
         if messages.summary.message_count:
-            await self._state_file.call(
-                lambda: messages.remove_copies(self._hide_in_body(body), keeps_newest=keeps_newest)
-            )
+            await self._state_file.call(remove)
+
+    def hide_in_text(self, text: str) -> str:
+        """Remove the input's secrets from a text that can quote a message."""
+        return text if self._mask is None else self._mask.hide_in_reason(text)
 
     def reveal_secrets(self, message: InputMessage) -> InputMessage:
         """Return a stored message as it was received. Raise `MalformedRequest` if it had secrets of other settings."""
@@ -161,6 +219,9 @@ class InputLedger:
 
     def _hide_in_body(self, body: bytes) -> bytes:
         return body if self._mask is None else self._mask.hide(body)
+
+    def _hide_in_name(self, name: str | int | None) -> str | int | None:
+        return self.hide_in_text(name) if isinstance(name, str) else name
 
     def _hide_in_refusal(self, refusal: Refusal, max_body_bytes: int | None = None) -> Refusal:
         if self._mask is None:

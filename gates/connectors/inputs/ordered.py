@@ -7,21 +7,23 @@ The updates are submitted strictly one after the other, because the store takes 
 numbers were applied. With the setting `batch`, several messages form one update under the key of the last one.
 
 A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
-is applied.
+is applied. `application.py` does the same for single elements.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
 from triplewire.broker.errors import UpdateTimedOut
+from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
+from .application import apply_elements
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryState
-from .ledger import InputLedger, has_changed_nothing
+from .ledger import InputLedger, describe_dropped
 from .refusals import build_refusal
 from .settings import InputSettings
 from .submission import SettingsReplaced, UpdateSubmitter
@@ -47,7 +49,7 @@ class OrderedApplier:
                 await self._apply_batch(batch)
 
     async def _convert(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
-        """Give the deliveries their keys and updates, and finish those that have no update."""
+        """Give the deliveries their keys and updates, and finish those that are refused or were applied before."""
         errors = await self._attempts.repeat(
             partial(self._state_file.call, self._assign_keys_and_updates, deliveries, settings)
         )
@@ -55,13 +57,11 @@ class OrderedApplier:
         for delivery, error in zip(deliveries, errors, strict=True):
             if delivery.state is DeliveryState.REFUSED:
                 self._ledger.count_redelivered()
-            elif error is None:
-                if not delivery.updates and delivery.before is None:
-                    self._finish(delivery, has_effect=bool(delivery.skipped_element_count))
-            elif await self._submitter.was_applied(delivery):  # with the settings from before a restart or a reload
-                delivery.state = DeliveryState.APPLIED
-                self._ledger.count_redelivered()
-            else:
+                continue
+            has_faults = error is not None or (delivery.may_be_applied and _get_converted(delivery).unstored)
+            if has_faults and await self._submitter.was_applied(delivery):  # with earlier settings
+                self._finish_redelivered(delivery)
+            elif error is not None:
                 failures.append((delivery, error))
         if failures:
             await self._refuse(failures)
@@ -72,7 +72,7 @@ class OrderedApplier:
         """Fill in the deliveries on the state file's thread, and return the error of each, if it has one."""
         if deliveries[0].converted_with is None:
             self._assign_keys(deliveries)
-        return [_assign_updates(delivery, settings) for delivery in deliveries]
+        return [self._assign_updates(delivery, settings) for delivery in deliveries]
 
     def _assign_keys(self, deliveries: Sequence[Delivery]) -> None:
         """Persist a key for each delivery, and mark it as refused if an earlier delivery was set aside."""
@@ -86,45 +86,90 @@ class OrderedApplier:
             if key.text in set_aside_keys:
                 delivery.state = DeliveryState.REFUSED
 
-    async def _apply_batch(self, batch: Sequence[Delivery]) -> None:
+    def _assign_updates(self, delivery: Delivery, settings: InputSettings) -> Exception | None:
+        """Convert the message of a delivery. Return the error if that fails."""
+        earlier = () if delivery.converted is None else delivery.converted.elements  # from before a reload
+        stored = {each.compute_id(): each.outcome for each in earlier if each.is_set_aside and each.outcome}
+        if delivery.may_be_applied:
+            stored |= self._state_file.set_aside.find_elements(delivery.idempotency_key)
+        delivery.converted_with = settings
         try:
-            result = await self._submitter.submit(batch)
+            delivery.converted = settings.converter.convert(delivery.message)
+            delivery.converted.mark_set_aside(stored)
+            delivery.converted.raise_if_refused()
+        except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
+            return error
+        return None
+
+    async def _apply_batch(self, batch: Sequence[Delivery]) -> None:
+        messages = list(map(_get_converted, batch))
+        try:
+            is_new = await apply_elements(
+                messages, partial(self._submitter.submit, batch), partial(self._set_aside_elements, batch)
+            )
         except SettingsReplaced:
             raise
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
                 await self._refuse([(batch[0], error)])
             else:  # nothing was applied, and the culprit is unknown
-                for delivery in batch:
+                for delivery in _select_pending(batch):
                     await self._apply_batch([delivery])
-        else:
-            for delivery in batch:
-                self._finish(delivery, has_effect=delivery.may_be_applied or not has_changed_nothing(result))
+            return
+        for delivery in _select_pending(batch):
+            if is_new:
+                delivery.state = DeliveryState.APPLIED
+                self._ledger.count_applied(_get_converted(delivery))
+            else:
+                self._finish_redelivered(delivery)
 
-    def _finish(self, delivery: Delivery, *, has_effect: bool) -> None:
+    def _finish_redelivered(self, delivery: Delivery) -> None:
         delivery.state = DeliveryState.APPLIED
-        self._ledger.count_applied(delivery.message, delivery.skipped_element_count, has_effect=has_effect)
+        if delivery.converted is not None and not delivery.converted.is_incomplete_snapshot:  # which is still a problem
+            delivery.converted = None
+        self._ledger.count_redelivered()
+
+    async def _set_aside_elements(self, batch: Sequence[Delivery], converted: ConvertedMessage) -> None:
+        delivery = next(delivery for delivery in batch if delivery.converted is converted)
+        if delivery.state is DeliveryState.REFUSED:
+            return
+        if converted.is_all_unstored:
+            refusal = describe_dropped(delivery.message, converted.elements)
+            await self._store(
+                partial(self._ledger.set_aside, [refusal._replace(delivery_key=delivery.idempotency_key)])
+            )
+            delivery.state = DeliveryState.REFUSED
+            self._ledger.count_applied(converted)
+        else:
+            await self._store(partial(self._ledger.set_aside_parts, converted, delivery.idempotency_key))
 
     async def _refuse(self, failures: Sequence[tuple[Delivery, Exception]]) -> None:
-        """Store refused messages so that they survive a crash or a takeover, and count them."""
+        """Set aside and count messages of which nothing is applied."""
         refusals = [build_refusal(each.message, error, each.idempotency_key) for each, error in failures]
-        await self._attempts.repeat(partial(self._ledger.set_aside, refusals))
-        await self._attempts.repeat(self._state_file.wait_until_shared)
+        whole_refusals = []
+        for (delivery, _), refusal in zip(failures, refusals, strict=True):
+            converted = delivery.converted
+            if converted is not None and converted.has_stored_parts:
+                converted.refuse_rest(refusal.reason)
+                await self._store(partial(self._ledger.set_aside_parts, converted, delivery.idempotency_key))
+            else:
+                whole_refusals.append(refusal)
+        await self._store(partial(self._ledger.set_aside, whole_refusals))
         for (delivery, error), refusal in zip(failures, refusals, strict=True):
             delivery.state = DeliveryState.REFUSED
-            self._ledger.count_refused(refusal)
+            self._ledger.count_refused(refusal, delivery.converted)
             if isinstance(error, UpdateTimedOut):
                 self._ledger.record_timeout()
 
+    async def _store(self, write: Callable[[], Awaitable[None]]) -> None:
+        """Change the state file, so that the change survives a crash or a takeover."""
+        await self._attempts.repeat(write)
+        await self._attempts.repeat(self._state_file.wait_until_shared)
 
-def _assign_updates(delivery: Delivery, settings: InputSettings) -> Exception | None:
-    """Convert the message of a delivery. Return the error if that fails."""
-    delivery.converted_with = settings
-    try:
-        delivery.updates, delivery.skipped_element_count, delivery.before = settings.converter.convert(delivery.message)
-    except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
-        return error
-    return None
+
+def _get_converted(delivery: Delivery) -> ConvertedMessage:
+    assert delivery.converted is not None, "a message that cannot be converted is refused at once"
+    return delivery.converted
 
 
 def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
@@ -139,7 +184,7 @@ def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delive
     batch: list[Delivery] = []
     update_count = 0
     for delivery in deliveries:
-        update_count += len(delivery.updates)
+        update_count += len(_get_converted(delivery).elements) or 1
         if batch and (
             update_count > max_updates
             or delivery.message.partition != batch[0].message.partition

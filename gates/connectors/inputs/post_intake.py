@@ -5,35 +5,51 @@ because most senders do not repeat it. It is stored with its idempotency key, so
 repeats it and the operator retries it too. The store gets a hash of the key. Keys therefore have no order, because a
 set-aside message is applied late and would break that order.
 
-A message whose update times out is set aside too. Its status 504 invites the sender to repeat it. If the sender has
-given no key, a repetition is therefore recognized by its body, and takes the place of the stored message.
+An error status can make the sender repeat the message. If the sender has given no key, a repetition is therefore
+recognized by its body, and takes the place of the stored message. A device can also send the same body for a new
+reading, so that holds only for a short time, and not with `accept_refused`, which gives no reason to repeat.
+
+Without a key, the dropped elements of a post are stored after its update. If the broker fails in between, the sender
+gets no confirmation, and a repetition could not find elements that had been stored before.
 
 The operator's retry has the rights to all graphs. So a message is not set aside if its sender has fewer rights.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections import Counter
 from contextlib import suppress
-from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
-from triplewire.broker.errors import IdempotencyKeyReused, MalformedRequest, RequestError, StoreError, UpdateTimedOut
-from triplewire.broker.model import Update
-from triplewire.broker.update.combined import combine_updates
+from triplewire.broker.errors import (
+    BrokerError,
+    IdempotencyKeyReused,
+    MalformedRequest,
+    RequestError,
+    StoreError,
+    UpdateTimedOut,
+)
+from triplewire.broker.model import ElementOutcome
+from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import Refusal
 from triplewire.gates.sparql.idempotency import compute_request_fingerprint
-from triplewire.gates.sparql.update import WriteExecutor
 
+from .application import apply_elements
 from .input import IntakeState
-from .ledger import InputLedger, has_changed_nothing
+from .keyed_writes import KeyedWrites, encode_sender_key
+from .ledger import InputLedger, describe_dropped
 from .refusals import build_refusal, describe_refusal, is_broker_trouble, is_message_fault
-from .retry import attach_stored_key, encode_sender_key
 from .settings import InputSettings, SettingsSwitch
+
+_MAX_REPETITION_DELAY = timedelta(minutes=15)
 
 
 class _PostKeys(NamedTuple):
@@ -51,12 +67,13 @@ class PostIntake:
         state_file: InputConnectorStateFile,
         settings: SettingsSwitch,
         ledger: InputLedger,
-        update_executor: WriteExecutor,
+        writes: KeyedWrites,
     ) -> None:
         self._state_file = state_file
         self._settings = settings
         self._ledger = ledger
-        self._update_executor = update_executor
+        self._writes = writes
+        self._locks_by_key: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
 
     def describe_state(self) -> IntakeState:
         """Report that nothing waits, since posts have no queue."""
@@ -77,61 +94,108 @@ class PostIntake:
         """
         self._ledger.record_arrival()
         message = InputMessage(f"{INPUTS_URL_PATH}/{post.input_name}", post.body, datetime.now(UTC))
-        async with self._settings.hold() as settings:
+        lock = asyncio.Lock()
+        if post.idempotency_key:  # a repetition must find the elements that the first attempt has set aside
+            lock = self._locks_by_key.setdefault((post.sender, post.idempotency_key), lock)
+        async with self._settings.hold() as settings, lock:
             keys = await self._state_file.call(_derive_keys, post, settings) if post.idempotency_key else _PostKeys()
+            converted = None
             try:
-                return await self._apply_message(post, message, keys, settings)
-            except UpdateTimedOut as error:
-                key = await self._state_file.call(_derive_deduplication_key, post, keys)
-                await self._refuse(post, build_refusal(message, error, key, keys.retry_key))
-                self._ledger.record_timeout()
-                raise
-            except RequestError as error:
+                converted = await self._state_file.call(self._convert, post, message, keys, settings)
+                return await self._apply_message(post, converted, keys)
+            except BrokerError as error:
                 if error.code == IdempotencyKeyReused.code:  # the store's description has the hashed key
                     raise IdempotencyKeyReused(
                         f"the Idempotency-Key {post.idempotency_key!r} was already used for a different message, so "
                         "this message was not applied; send it with a new key"
                     ) from error
-                if is_message_fault(error) and not is_broker_trouble(error):
-                    await self._refuse(post, build_refusal(message, error, *keys))
-                raise
+                if is_broker_trouble(error) or not (is_message_fault(error) or isinstance(error, UpdateTimedOut)):
+                    raise
+                refusal = build_refusal(message, error, *keys)
+                is_accepted = settings.config.accept_refused and _has_all_rights(post) and not refusal.is_too_large
+                await self._refuse(post, refusal, converted, may_be_repeated=not is_accepted)
+                if isinstance(error, UpdateTimedOut):
+                    self._ledger.record_timeout()
+                if not is_accepted:
+                    raise
+                counts = dict.fromkeys(map(str, ElementOutcome), 0)
+                counts[ElementOutcome.REFUSED] = 1 if converted is None else len(converted.elements)
+                return PostOutcome(0, 0, elements=counts, reason=refusal.reason)
 
     def count_unread(self, input_name: str, error: RequestError) -> None:
         """Count a post that was refused before its body was read."""
         self._ledger.count_refused(build_refusal(InputMessage(f"{INPUTS_URL_PATH}/{input_name}", b"", None), error))
-        self._ledger.record_outcome(is_refused=True)
+        self._ledger.record_outcome(None, is_refused=True)
 
-    async def _apply_message(
-        self, post: Post, message: InputMessage, keys: _PostKeys, settings: InputSettings
-    ) -> PostOutcome:
-        update, outcome = await self._state_file.call(_convert, message, settings)
-        result = None
-        if update is not None:
-            update = attach_stored_key(replace(update, rights=post.rights), keys.retry_key)
-            result = await self._update_executor.submit(update)
-        if self._state_file.set_aside.summary.message_count:
+    def _convert(self, post: Post, message: InputMessage, keys: _PostKeys, settings: InputSettings) -> ConvertedMessage:
+        """Convert a message on the state file's thread. Raise `RequestError` if it has no elements."""
+        try:
+            converted = settings.converter.convert(message)
+        except RequestError:
+            raise
+        except Exception as error:
+            raise MalformedRequest(describe_refusal(error)) from error
+        converted.is_atomic |= not _has_all_rights(post)
+        converted.mark_set_aside(self._state_file.set_aside.find_elements(keys.delivery_key))
+        return converted
+
+    async def _apply_message(self, post: Post, converted: ConvertedMessage, keys: _PostKeys) -> PostOutcome:
+        converted.raise_if_refused()
+        can_store = _has_all_rights(post)
+        set_aside = partial(self._set_aside_elements, keys) if can_store and keys.delivery_key else None
+        is_new = not (set_aside and converted.unstored and await self._writes.was_applied(keys.retry_key))
+        submit = partial(self._writes.submit, keys.retry_key, rights=post.rights)
+        is_new = is_new and await apply_elements([converted], submit, set_aside)
+        if can_store and set_aside is None and converted.unstored:
+            await self._set_aside_elements(keys, converted)
+        has_replaced_copy = is_new and _has_own_key(post) and converted.is_all_unstored
+        if self._state_file.set_aside.summary.message_count and not has_replaced_copy:
             await self._remove_stored_copy(post, keys)
-        if result is not None and result.was_already_applied:
-            return outcome._replace(replayed=True)
-        has_effect = update is not None and not has_changed_nothing(result)
-        self._ledger.count_applied(message, outcome.skipped, has_effect=has_effect)
-        self._ledger.record_outcome(is_refused=False)
-        return outcome
+        if not is_new:
+            return _build_outcome(converted, has_details=False)._replace(replayed=True)
+        self._ledger.count_applied(converted)
+        if self._ledger.record_outcome(converted, is_refused=False) and can_store:
+            with suppress(StoreError):  # the update was applied, so the sender must not be told to repeat it
+                await self._ledger.mark_urgent()
+        # An outcome reveals whether a graph has the element's data.
+        return _build_outcome(converted, has_details=post.rights.readable_graphs is None)
+
+    async def _set_aside_elements(self, keys: _PostKeys, converted: ConvertedMessage) -> None:
+        if converted.is_all_unstored:
+            refusal = describe_dropped(converted.message, converted.elements)
+            await self._ledger.set_aside([refusal._replace(delivery_key=keys.delivery_key, retry_key=keys.retry_key)])
+        else:
+            await self._ledger.set_aside_parts(converted, keys.delivery_key)
+        await self._state_file.wait_until_shared()
 
     async def _remove_stored_copy(self, post: Post, keys: _PostKeys) -> None:
         set_aside = self._state_file.set_aside
         with suppress(StoreError):  # the update was applied, so the sender must not be told to repeat it
-            await self._state_file.call(lambda: set_aside.remove_delivery(_derive_deduplication_key(post, keys)))
+            await self._state_file.call(lambda: set_aside.remove_delivery(self._identify(post, keys.delivery_key)))
 
-    async def _refuse(self, post: Post, refusal: Refusal) -> None:
-        """Count a refusal, and store the message in place of an earlier one with the same key."""
-        is_stored = post.rights.readable_graphs is None and post.rights.writable_graphs is None
-        if is_stored:
+    async def _refuse(
+        self, post: Post, refusal: Refusal, converted: ConvertedMessage | None, *, may_be_repeated: bool
+    ) -> None:
+        """Count a refusal, and store the message in place of an earlier copy."""
+        can_store = _has_all_rights(post)
+        if can_store:
+            # A retry finds the parts that are stored already by the delivery key, and leaves them out.
+            if may_be_repeated and not (converted is not None and converted.has_stored_parts):
+                key = await self._state_file.call(self._identify, post, refusal.delivery_key)
+                refusal = refusal._replace(delivery_key=key)
             await self._ledger.set_aside([refusal])
             await self._state_file.wait_until_shared()
-        self._ledger.count_refused(refusal)
-        if self._ledger.record_outcome(is_refused=True) and is_stored:
+        self._ledger.count_refused(refusal, converted)
+        if self._ledger.record_outcome(converted, is_refused=True) and can_store:
             await self._ledger.mark_urgent()
+
+    def _identify(self, post: Post, delivery_key: str) -> str:
+        """Return a delivery key that a post shares only with its repetitions. This runs on the state file's thread."""
+        if _has_own_key(post):
+            return delivery_key
+        key = compute_request_fingerprint(("body", post.sender, post.body))
+        self._state_file.set_aside.expire_delivery(key, datetime.now(UTC) - _MAX_REPETITION_DELAY)
+        return key
 
 
 def _derive_keys(post: Post, settings: InputSettings) -> _PostKeys:
@@ -140,19 +204,20 @@ def _derive_keys(post: Post, settings: InputSettings) -> _PostKeys:
     return _PostKeys(key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,))))
 
 
-def _derive_deduplication_key(post: Post, keys: _PostKeys) -> str:
-    """Return a delivery key that a post shares with its sender's repetitions of it."""
-    if keys.delivery_key and post.sender != OWNER_OF_GENERATED_KEYS:
-        return keys.delivery_key
-    return compute_request_fingerprint(("body", post.sender, post.body))
+def _has_own_key(post: Post) -> bool:
+    return bool(post.idempotency_key) and post.sender != OWNER_OF_GENERATED_KEYS
 
 
-def _convert(message: InputMessage, settings: InputSettings) -> tuple[Update | None, PostOutcome]:
-    """Return a message's one update, if it has elements. Raise `RequestError` if the message is invalid."""
-    try:
-        updates, skipped_count, _ = settings.converter.convert(message)
-        return combine_updates(updates) if updates else None, PostOutcome(len(updates), skipped_count)
-    except RequestError:
-        raise
-    except Exception as error:
-        raise MalformedRequest(describe_refusal(error)) from error
+def _has_all_rights(post: Post) -> bool:
+    return post.rights.readable_graphs is None and post.rights.writable_graphs is None
+
+
+def _build_outcome(converted: ConvertedMessage, *, has_details: bool) -> PostOutcome:
+    counts = Counter(element.outcome for element in converted.elements)
+    skipped_count = counts[ElementOutcome.SKIPPED]
+    applied_count = len(converted.elements) - skipped_count - counts[ElementOutcome.REFUSED]
+    if not has_details:
+        return PostOutcome(applied_count, skipped_count)
+    reason = describe_dropped(converted.message, dropped).reason if (dropped := converted.dropped) else ""
+    elements = {outcome.value: counts[outcome] for outcome in ElementOutcome}
+    return PostOutcome(applied_count, skipped_count, elements=elements, reason=reason)

@@ -1,16 +1,15 @@
 """The refusals of an input: which errors count as one, how they are logged, and when they become a health problem.
 
 A *refusal* is the decision not to apply a message, because the message is invalid or its update keeps failing. The
-input sets such a message aside (`set_aside.py`), and continues with the next one.
+input sets such a message aside (`set_aside.py`), and continues with the next one. The same happens to a single element
+that is refused, lacks a value or matches nothing. All these elements are *dropped*.
 """
 
 from __future__ import annotations
 
 import logging
 import time
-from collections import deque
 from http import HTTPStatus
-from itertools import islice
 
 from triplewire.broker.errors import (
     BrokerError,
@@ -21,6 +20,7 @@ from triplewire.broker.errors import (
     StoreError,
     UpdateTimedOut,
 )
+from triplewire.broker.telemetry.drop_share import DropShare
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.set_aside import Refusal, SetAsideSummary
 
@@ -33,9 +33,6 @@ _STATUSES_OF_BROKER_TROUBLE = {
     HTTPStatus.REQUEST_TIMEOUT,
     HTTPStatus.BAD_GATEWAY,
 }
-_RECENT_MESSAGE_COUNT = 100
-_MIN_ALARMING_REFUSALS = 5  # among the few messages just after a start, fewer may be chance
-_ALARMING_CONSECUTIVE_REFUSALS = 10
 _ALWAYS_LOGGED_REFUSALS = 5
 _LOG_INTERVAL_S = 60.0
 
@@ -82,61 +79,76 @@ class RefusalMonitor:
 
     def __init__(self, input_name: str, *, is_persistent: bool, reports_last_refusal: bool) -> None:
         self.refused_count = 0
-        self.last_refusal = ""
+        self.last_refusal = self.last_unmatched = ""
         self.is_timing_out = False
         self._reports_last_refusal = reports_last_refusal
         self._input_name = input_name
         self._is_persistent = is_persistent
-        self._recent_outcomes: deque[bool] = deque(maxlen=_RECENT_MESSAGE_COUNT)  # True for a refusal
+        self._share = DropShare()
+        self._is_last_dropped = False
+        self._last_drop = ""
+        self._may_be_intended = False
+        self._drop_count = 0
         self._next_log_at = 0.0
 
     @property
-    def is_refusing_most(self) -> bool:
-        """Whether the input has refused most of its recent messages, or all of the last few."""
-        outcomes = self._recent_outcomes
-        if sum(islice(reversed(outcomes), _ALARMING_CONSECUTIVE_REFUSALS)) == _ALARMING_CONSECUTIVE_REFUSALS:
-            return True
-        return sum(outcomes) >= max(_MIN_ALARMING_REFUSALS, len(outcomes) // 2 + 1)
+    def is_dropping_most(self) -> bool:
+        """Whether the input has dropped most of its recent elements, or all of the last few messages."""
+        return self._share.is_dropping_most
 
-    def record_outcome(self, *, is_refused: bool) -> None:
-        """Count a processed message among the recent ones. Call this in the order of the messages."""
-        self._recent_outcomes.append(is_refused)
+    def record_outcome(self, element_count: int, dropped_count: int) -> None:
+        """Count the elements of a processed message among the recent ones. Call this in the order of the messages."""
+        self._share.record(element_count, dropped_count)
+        self._is_last_dropped = 0 < dropped_count == element_count
 
     def forget_outcomes(self) -> None:
-        """Clear the recent outcomes, so that `is_refusing_most` ignores the refusals that have been dealt with."""
-        self._recent_outcomes.clear()
-        self.is_timing_out = False
+        """Clear the recent outcomes, so that `is_dropping_most` ignores the refusals that have been dealt with."""
+        self._share = DropShare()
+        self._is_last_dropped = self.is_timing_out = False
 
     def record_refusal(self, refusal: Refusal) -> None:
         """Count a refusal. Log the first few, and then one a minute, since a device keeps repeating its mistake."""
-        self.refused_count += 1
-        self.last_refusal = f"{refusal.message.topic:.200}: {refusal.reason}"
-        if self.refused_count <= _ALWAYS_LOGGED_REFUSALS or time.monotonic() >= self._next_log_at:
+        self._drop_count += 1
+        self._last_drop = f"{refusal.message.topic:.200}: {refusal.reason}"
+        self._may_be_intended = not refusal.is_refused
+        if refusal.is_refused:
+            self.refused_count += 1
+            self.last_refusal = self._last_drop
+        else:
+            self.last_unmatched = self._last_drop
+        if self._drop_count <= _ALWAYS_LOGGED_REFUSALS or time.monotonic() >= self._next_log_at:
             self._next_log_at = time.monotonic() + _LOG_INTERVAL_S
             log.warning(
-                "the input %s refused the message %r of %s (%d so far)",
+                "the input %s %s the message %r of %s (%d so far)",
                 self._input_name,
+                "refused" if refusal.is_refused else "left out an element of",
                 refusal.message.body[:100],
-                self.last_refusal,
-                self.refused_count,
+                self._last_drop,
+                self._drop_count,
             )
 
     def describe_problem(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> str:
-        """Return what is wrong with the input's refused messages and what to do, or an empty string."""
+        """Return what is wrong with the input's dropped elements and what to do, or an empty string."""
+        problem = self._describe_drops(summary, max_set_aside_bytes)
+        if problem and self._may_be_intended:
+            return f"{problem}; set filters = true if the input ignores elements on purpose"
+        return problem
+
+    def _describe_drops(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> str:
         name = self._input_name
         facts = []
-        if self.is_refusing_most:
-            facts.append(f"most of the recent messages were refused, the last on {self.last_refusal}")
+        if self.is_dropping_most:
+            facts.append(f"most of the recent elements were not applied, the last on {self._last_drop}")
         elif self._has_unresolved_last_refusal(summary, max_set_aside_bytes):
-            facts.append(f"the current document was refused ({self.last_refusal or 'before the start'})")
+            facts.append(f"the current document was refused ({self._last_drop or 'before the start'})")
         elif self.is_timing_out and not self._reports_last_refusal:
             facts.append("its last update took longer than limits.update_s")
         if not max_set_aside_bytes and not summary.message_count:
             return "".join(facts)
         if summary.dropped_count:
-            facts.append(f"{summary.dropped_count} refused messages were lost because set_aside_bytes was reached")
+            facts.append(f"{summary.dropped_count} messages were lost because set_aside_bytes was reached")
         elif summary.size_bytes > max_set_aside_bytes // 2:
-            facts.append("refused messages fill more than half of set_aside_bytes")
+            facts.append("set-aside messages fill more than half of set_aside_bytes")
         if not facts and not summary.has_urgent_messages:
             return ""
         discard = f"`triplewire connectors discard {name} --all`"
@@ -149,5 +161,5 @@ class RefusalMonitor:
         return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
 
     def _has_unresolved_last_refusal(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> bool:
-        is_last_refused = self._reports_last_refusal and bool(self._recent_outcomes) and self._recent_outcomes[-1]
+        is_last_refused = self._reports_last_refusal and self._is_last_dropped
         return is_last_refused and bool(summary.message_count or not max_set_aside_bytes)

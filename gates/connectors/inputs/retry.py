@@ -6,27 +6,29 @@ store recognizes it.
 
 The store takes a key as proof that all lower numbers with the same name were applied. So the retrier reuses a name only
 after the previous message with that name was deleted, or was refused and had its key cleared.
+
+If only some elements can be applied, the others first move to a message with a new number (`application.py`). A retry
+never deletes an element that it has not applied, even if the input `filters`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import itertools
-import json
 import time
 import uuid
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
+from functools import partial
 
 from triplewire.broker.errors import MalformedRequest, Overloaded, ShuttingDown
-from triplewire.broker.model import Update
-from triplewire.broker.update.combined import combine_updates
-from triplewire.gates.connectors.conversion.template import MessageConversionResult
-from triplewire.gates.connectors.message import InputMessage
+from triplewire.broker.model import ElementOutcome
+from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS, SetAsideMessage
-from triplewire.gates.sparql.update import WriteExecutor
 
-from .ledger import InputLedger, has_changed_nothing
+from .application import apply_elements
+from .keyed_writes import KeyedWrites
+from .ledger import InputLedger, describe_dropped
 from .refusals import describe_refusal, is_broker_trouble
 from .settings import InputSettings, SettingsSwitch
 
@@ -34,28 +36,24 @@ _MAX_READY_WAIT_S = 10.0
 _MAX_PAGE_S = 10.0  # a whole page of updates that time out would outlast the request
 
 
-def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
-    """Encode the idempotency key of a client's request as a text that can be stored with a set-aside message."""
-    return json.dumps([sender, key, fingerprint])
-
-
-def attach_stored_key(update: Update, stored_key: str) -> Update:
-    """Return an update with an idempotency key, which is either the input's own or from `encode_sender_key`."""
-    if not stored_key.startswith("["):
-        return replace(update, idempotency_key=stored_key)
-    sender, key, fingerprint = json.loads(stored_key)
-    return replace(update, sender_client_id=sender, idempotency_key=key, request_digest=fingerprint)
-
-
 @dataclass(slots=True)
 class RetryReport:
-    """The outcome for one page of messages. `unchanged` counts those of the `applied` ones that changed nothing."""
+    """The outcome for one page of messages.
+
+    `unchanged` counts those of the `applied` ones that changed nothing, and `refused` those that stay set aside in
+    whole or in part. `elements` counts the outcomes of their elements.
+    """
 
     applied: int = 0
     unchanged: int = 0
     refused: int = 0
     last_refusal: str = ""
+    elements: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ElementOutcome, 0))
     last_number: int = 0  # 0 if there was no message
+
+
+def _get_delivery_key(stored: SetAsideMessage) -> str:
+    return stored.delivery_key or f"message {stored.number}"
 
 
 class SetAsideRetrier:
@@ -71,14 +69,14 @@ class SetAsideRetrier:
         state_file: InputConnectorStateFile,
         settings: SettingsSwitch,
         ledger: InputLedger,
-        update_executor: WriteExecutor,
+        writes: KeyedWrites,
         is_ready: asyncio.Event | None = None,
     ) -> None:
         self._state_file = state_file
         self._messages = state_file.set_aside
         self._settings = settings
         self._ledger = ledger
-        self._update_executor = update_executor
+        self._writes = writes
         self._is_ready = is_ready
         self._lock = asyncio.Lock()
         self._is_closed = False
@@ -140,52 +138,73 @@ class SetAsideRetrier:
         if self._is_closed:
             raise ShuttingDown("the input is stopping; the remaining messages stay set aside")
 
-    def _convert(self, message: InputMessage, settings: InputSettings) -> MessageConversionResult:
+    def _convert(self, stored: SetAsideMessage, settings: InputSettings) -> ConvertedMessage:
         if settings.config.before:
             raise MalformedRequest(
                 "a feed with `before` applies only its current document, since a stored one could bring back what has "
                 "left the feed; discard this one"
             )
-        return settings.converter.convert(self._ledger.reveal_secrets(message))
+        converted = settings.converter.convert(self._ledger.reveal_secrets(stored.message), stored.element_names)
+        if not converted.elements or len(converted.elements) < len(stored.element_names or ()):
+            raise MalformedRequest("the setting `each` does not select the message's elements")
+        converted.filters = False
+        converted.mark_set_aside(self._messages.find_elements(_get_delivery_key(stored)))
+        converted.raise_if_refused()
+        return converted
 
     async def _retry_message(self, stored: SetAsideMessage, settings: InputSettings, report: RetryReport) -> None:
         try:
-            conversion = await self._state_file.call(self._convert, stored.message, settings)
+            converted = await self._state_file.call(self._convert, stored, settings)
         except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
-            await self._keep(stored, error, report)
+            report.elements[ElementOutcome.REFUSED] += len(stored.element_names or ()) or 1
+            await self._keep(stored, describe_refusal(error), report)
             return
-        if not conversion.updates:
-            await self._remove(stored, report, has_effect=False)
-        elif stored.retry_key:
-            await self._apply(stored, combine_updates(conversion.updates), stored.retry_key, report)
+        if stored.retry_key:
+            await self._apply(stored, converted, stored.retry_key, report)
         else:
             key_name = self._reusable_key_name or uuid.uuid4().hex
             self._reusable_key_name = ""  # an exception leaves the message with its key
             key = f"{key_name}:{next(self._key_numbers)}"
             await self._state_file.call(self._messages.record_retry, stored.number, key)
-            await self._apply(stored, combine_updates(conversion.updates), key, report)
+            await self._apply(stored, converted, key, report)
             self._reusable_key_name = key_name
+        for outcome in ElementOutcome:
+            report.elements[outcome] += converted.count(outcome)
 
-    async def _apply(self, stored: SetAsideMessage, update: Update, key: str, report: RetryReport) -> None:
+    async def _apply(self, stored: SetAsideMessage, converted: ConvertedMessage, key: str, report: RetryReport) -> None:
         try:
-            result = await self._update_executor.submit(attach_stored_key(update, key))
+            is_new = not (converted.unstored and await self._writes.was_applied(stored.retry_key))
+            submit = partial(self._writes.submit, key)
+            is_new = is_new and await apply_elements([converted], submit, partial(self._move_elements, stored))
         except Exception as error:
             if is_broker_trouble(error):
                 raise
-            await self._keep(stored, error, report)
-        else:
-            await self._remove(stored, report, has_effect=not has_changed_nothing(result) or bool(stored.retry_key))
-
-    async def _keep(self, stored: SetAsideMessage, error: Exception, report: RetryReport) -> None:
-        reason = describe_refusal(error)
-        await self._state_file.call(self._messages.record_failure, stored.number, reason, stored.retry_key)
-        report.refused += 1
-        report.last_refusal = f"{stored.message.topic:.200}: {reason}"
-
-    async def _remove(self, stored: SetAsideMessage, report: RetryReport, *, has_effect: bool) -> None:
+            converted.refuse_rest(describe_refusal(error))
+            await self._keep(stored, describe_refusal(error), report)
+            return
+        if is_new and converted.is_all_unstored:
+            await self._keep(stored, describe_dropped(stored.message, converted.elements).reason, report)
+            return
         await self._delete(range(stored.number, stored.number + 1))
-        report.applied += 1
-        report.unchanged += not has_effect
+        if is_new and (dropped := converted.dropped):
+            self._report_refusal(stored, describe_dropped(stored.message, dropped).reason, report)
+        else:
+            report.applied += 1
+            report.unchanged += converted.count(ElementOutcome.UNCHANGED) == len(converted.elements)
+
+    async def _move_elements(self, stored: SetAsideMessage, converted: ConvertedMessage) -> None:
+        if not converted.is_all_unstored:
+            await self._ledger.set_aside_parts(converted, _get_delivery_key(stored), is_moved=True)
+            await self._state_file.wait_until_shared()
+
+    async def _keep(self, stored: SetAsideMessage, reason: str, report: RetryReport) -> None:
+        reason = self._ledger.hide_in_text(reason)
+        await self._state_file.call(self._messages.record_failure, stored.number, reason, stored.retry_key)
+        self._report_refusal(stored, reason, report)
+
+    def _report_refusal(self, stored: SetAsideMessage, reason: str, report: RetryReport) -> None:
+        report.refused += 1
+        report.last_refusal = f"{stored.message.topic:.200}: {self._ledger.hide_in_text(reason)}"
 
     async def _delete(self, numbers: range) -> int:
         count = await self._state_file.call(self._messages.remove, numbers)

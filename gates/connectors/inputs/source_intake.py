@@ -81,10 +81,11 @@ class SourceIntake:
         await self._source.acknowledge(messages[acknowledged_count:])
 
     async def _remove_finished_deliveries(self) -> None:
-        """Remove the deliveries before the first pending one, and flag a problem if too many were refused."""
+        """Remove the deliveries before the first pending one, and flag a problem if too much was dropped."""
         is_urgent = False
         while self._deliveries and self._deliveries[0].state is not DeliveryState.PENDING:
-            is_refused = self._deliveries.popleft().state is DeliveryState.REFUSED
-            is_urgent |= self._ledger.record_outcome(is_refused=is_refused)
+            delivery = self._deliveries.popleft()
+            is_refused = delivery.state is DeliveryState.REFUSED
+            is_urgent |= self._ledger.record_outcome(delivery.converted, is_refused=is_refused)
         if is_urgent:
             await self._attempts.repeat(self._ledger.mark_urgent)

@@ -1,20 +1,26 @@
-"""The messages that an input has refused, in tables of its state file.
+"""The messages that an input has not applied, in tables of its state file.
 
 A stored message has all that an update can be built from, and nothing of the source that delivered it. Messages are
 numbered in the order of their refusal, and a number is never used again.
 
 A source can deliver a message again after it was set aside. `set_aside_deliveries` has the idempotency keys of the
 recent ones, even after they were applied or discarded, so that the input can ignore such a redelivery.
+
+`set_aside_parts` describes a message of which only some elements wait for a retry, or that has matched nothing. Such a
+row also outlasts its message, so that a redelivery leaves those elements out.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import hashlib
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import astuple, dataclass, replace
 from datetime import datetime
 from typing import NamedTuple
 
+from triplewire.broker.model import ElementOutcome
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.gates.connectors.message import InputMessage
 
@@ -25,6 +31,11 @@ SET_ASIDE_SCHEMA = """
         topic TEXT, time TEXT, record_key TEXT, is_retained INTEGER, body BLOB
     );
     CREATE TABLE IF NOT EXISTS set_aside_deliveries (number INTEGER PRIMARY KEY, key TEXT UNIQUE);
+    CREATE TABLE IF NOT EXISTS set_aside_parts (
+        number INTEGER PRIMARY KEY, is_stored INTEGER, is_refused INTEGER, part_of TEXT, body_digest TEXT, elements TEXT
+    );
+    CREATE INDEX IF NOT EXISTS set_aside_parts_by_delivery ON set_aside_parts (part_of);
+    CREATE INDEX IF NOT EXISTS set_aside_parts_by_state ON set_aside_parts (is_stored, is_refused);
     CREATE TABLE IF NOT EXISTS set_aside_summary
         (id INTEGER PRIMARY KEY, last_number INTEGER, urgent_through INTEGER, dropped_count INTEGER);
 """
@@ -34,11 +45,31 @@ _MAX_PAGE_MESSAGES = 200
 _MAX_PAGE_BYTES = 1024 * 1024
 
 
+class Part(NamedTuple):
+    """Some elements of a message.
+
+    Attributes:
+        element_names: The index or member name of each element, by the element's ID.
+        part_of: The `delivery_key` of the whole message, if it has one.
+        body_digest: The result of `digest_body` for the whole message.
+    """
+
+    element_names: Mapping[str, str | int | None]
+    part_of: str
+    body_digest: str
+
+
+def digest_body(body: bytes) -> str:
+    """Return a digest by which the parts of a message are found."""
+    return hashlib.blake2b(body, digest_size=16).hexdigest()
+
+
 class Refusal(NamedTuple):
     """A message that could not become an update. `delivery_key` is its idempotency key, if it has one.
 
     A message with a `retry_key` must be applied under that key, because its sender can repeat it. A message that
     `is_too_large` for the input's limits is stored only if that leaves half of the room free, so it evicts nothing.
+    Without `is_refused`, the elements only lack a value or have matched nothing, and evict no refused message.
     """
 
     message: InputMessage
@@ -46,15 +77,22 @@ class Refusal(NamedTuple):
     delivery_key: str = ""
     retry_key: str = ""
     is_too_large: bool = False
+    is_refused: bool = True
+    part: Part | None = None
 
 
 class SetAsideMessage(NamedTuple):
-    """A stored message. If it has a `retry_key`, an update under that idempotency key may have been applied."""
+    """A stored message. If it has a `retry_key`, an update under that idempotency key may have been applied.
+
+    With `element_names`, only those elements wait for a retry (see `Part`).
+    """
 
     number: int
     message: InputMessage
     reason: str
     retry_key: str
+    delivery_key: str = ""
+    element_names: Mapping[str, str | int | None] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,16 +148,40 @@ class SetAsideMessages:
     def add(self, refusals: Sequence[Refusal], max_bytes: int) -> None:
         """Store messages durably, in at most `max_bytes` together with the stored ones.
 
-        The oldest messages are dropped to make room, and a message that exceeds `max_bytes` by itself is never stored.
-        Both count toward `dropped_count`. A message replaces a stored one with the same `delivery_key`.
+        The oldest messages are dropped to make room, first those that were not refused. A message that exceeds
+        `max_bytes` by itself is never stored. Both count toward `dropped_count`. A message replaces a stored one with
+        the same `delivery_key`.
         """
-        with self._change("FULL"):
+        # Most messages of a source can have an unmatched element, and an fsync for each would hold up the others.
+        with self._change("FULL" if any(refusal.is_refused for refusal in refusals) else "NORMAL"):
             for refusal in refusals:
                 self._delete_delivery(refusal.delivery_key)
                 self._insert(refusal, max_bytes)
+            oldest = (self._draft.last_number - self._max_delivery_keys,)
+            self._database.execute("DELETE FROM set_aside_deliveries WHERE number <= ?", oldest)
             self._database.execute(
-                "DELETE FROM set_aside_deliveries WHERE number <= ?",
-                (self._draft.last_number - self._max_delivery_keys,),
+                "DELETE FROM set_aside_parts WHERE is_stored = 0 AND is_refused IN (0, 1) AND number <= ?", oldest
+            )
+
+    def find_elements(self, delivery_key: str) -> dict[str, ElementOutcome]:
+        """Return the outcomes of a delivery's elements that were set aside, by ID, even after their retry."""
+        if not (delivery_key and self.summary.last_number):
+            return {}
+        with self._transaction("NORMAL"):
+            query = "SELECT elements, is_refused FROM set_aside_parts WHERE part_of = ?"
+            return {
+                element_id: ElementOutcome.REFUSED if is_refused else ElementOutcome.UNMATCHED
+                for elements, is_refused in self._database.execute(query, (delivery_key,)).fetchall()
+                for element_id in json.loads(elements)
+            }
+
+    def expire_delivery(self, delivery_key: str, oldest_time: datetime) -> None:
+        """Take its key from a stored message that arrived before a time in UTC, so that no later one replaces it."""
+        with self._transaction("NORMAL"):
+            self._database.execute(
+                "DELETE FROM set_aside_deliveries AS delivery WHERE key = ? "
+                "AND (SELECT time FROM set_aside WHERE number = delivery.number) < ?",
+                (delivery_key, oldest_time.isoformat()),
             )
 
     def find_deliveries(self, keys: Sequence[str]) -> set[str]:
@@ -141,13 +203,15 @@ class SetAsideMessages:
         page_bytes = 0
         with self._transaction("NORMAL"):
             rows = self._database.execute(
-                "SELECT * FROM set_aside WHERE number >= ? AND number < ? ORDER BY number LIMIT ?",
+                "SELECT set_aside.*, IFNULL(key, ''), IFNULL(elements, 'null') FROM set_aside "
+                "LEFT JOIN set_aside_deliveries USING (number) LEFT JOIN set_aside_parts USING (number) "
+                "WHERE number >= ? AND number < ? ORDER BY number LIMIT ?",
                 (numbers.start, numbers.stop, _MAX_PAGE_MESSAGES),
             )
-            for number, size, reason, retry_key, topic, time, record_key, is_retained, body in rows:
+            for number, size, reason, retry_key, topic, time, record_key, is_retained, body, key, elements in rows:
                 timestamp = None if time is None else datetime.fromisoformat(time)
                 message = InputMessage(topic, body, timestamp, record_key, is_mqtt_retained=bool(is_retained))
-                page.append(SetAsideMessage(number, message, reason, retry_key))
+                page.append(SetAsideMessage(number, message, reason, retry_key, key, json.loads(elements)))
                 page_bytes += size
                 if page_bytes >= _MAX_PAGE_BYTES:
                     break
@@ -182,11 +246,16 @@ class SetAsideMessages:
             with self._change("NORMAL"):
                 self._delete_delivery(delivery_key)
 
-    def remove_copies(self, body: bytes, *, keeps_newest: bool) -> None:
-        """Delete the messages with this body, or all but the newest of them."""
-        query = "SELECT number FROM set_aside WHERE length(body) = ? AND body = ? ORDER BY number DESC"
+    def remove_copies(self, body: bytes, body_digest: str | None, delivery_key: str) -> None:
+        """Delete the messages with a body, and the parts with a digest or with any, except those of one delivery."""
+        query = (
+            "SELECT number FROM set_aside "
+            "LEFT JOIN set_aside_deliveries USING (number) LEFT JOIN set_aside_parts USING (number) "
+            "WHERE IFNULL(body_digest = IFNULL(?, body_digest), length(body) = ? AND body = ?) "
+            "AND IFNULL(part_of, key) IS NOT ?"
+        )
         with self._change("NORMAL"):
-            for (number,) in self._database.execute(query, (len(body), body)).fetchall()[keeps_newest:]:
+            for (number,) in self._database.execute(query, (body_digest, len(body), body, delivery_key)).fetchall():
                 self._delete(range(number, number + 1))
 
     @contextmanager
@@ -205,16 +274,23 @@ class SetAsideMessages:
         message = refusal.message
         number = self._draft.last_number + 1
         size = _ROW_OVERHEAD_BYTES + len(message.body) + len(message.topic) + len(message.kafka_record_key or "")
+        part = refusal.part
+        elements = None if part is None else json.dumps(part.element_names, separators=(",", ":"))
+        size += len(elements or "")
         self._draft = replace(self._draft, last_number=number)
         self._database.execute(
             "INSERT OR REPLACE INTO set_aside_deliveries VALUES (?, ?)", (number, refusal.delivery_key or None)
         )
-        if size > (max_bytes // 2 - self._draft.size_bytes if refusal.is_too_large else max_bytes):
+        is_stored = self._make_room(size, refusal, max_bytes)
+        if part is not None or not refusal.is_refused:
+            origin = (None, None) if part is None else (part.part_of, part.body_digest)
+            self._database.execute(
+                "INSERT INTO set_aside_parts VALUES (?, ?, ?, ?, ?, ?)",
+                (number, is_stored, refusal.is_refused, *origin, elements),
+            )
+        if not is_stored:
             self._draft = replace(self._draft, dropped_count=self._draft.dropped_count + 1)
             return
-        while self._draft.size_bytes + size > max_bytes:
-            self._delete(range(self._find_first_number() + 1))
-            self._draft = replace(self._draft, dropped_count=self._draft.dropped_count + 1)
         time = None if message.timestamp is None else message.timestamp.isoformat()
         content = (message.topic, time, message.kafka_record_key, message.is_mqtt_retained, message.body)
         self._database.execute(
@@ -223,11 +299,28 @@ class SetAsideMessages:
         )
         self._adjust_totals(1, size)
 
+    def _make_room(self, size: int, refusal: Refusal, max_bytes: int) -> bool:
+        """Drop the messages that must yield to a new one, and return whether the new one fits."""
+        if size > (max_bytes // 2 - self._draft.size_bytes if refusal.is_too_large else max_bytes):
+            return False
+        query = "SELECT MIN(number) FROM set_aside_parts WHERE is_stored = 1 AND is_refused = 0"
+        while self._draft.size_bytes + size > max_bytes:
+            (number,) = self._database.execute(query).fetchone()
+            if number is None and not refusal.is_refused:
+                return False
+            number = number or self._find_first_number()
+            count = self._delete(range(number, number + 1))
+            self._draft = replace(self._draft, dropped_count=self._draft.dropped_count + count)
+        return True
+
     def _delete(self, numbers: range) -> int:
         bounds = (numbers.start, numbers.stop)
         totals = "SELECT COUNT(*), IFNULL(SUM(size), 0) FROM set_aside WHERE number >= ? AND number < ?"
         count, size = self._database.execute(totals, bounds).fetchone()
         self._database.execute("DELETE FROM set_aside WHERE number >= ? AND number < ?", bounds)
+        self._database.execute(
+            "UPDATE set_aside_parts SET is_stored = 0 WHERE number >= ? AND number < ? AND is_stored", bounds
+        )
         self._adjust_totals(-count, -size)
         return int(count)
 

@@ -75,7 +75,7 @@ def test_open_broker_checks_posts(reloadable, secret_file):
     inputs = {"p": build_post_settings(secret=str(secret_file)), "open": build_post_settings()}
     broker = reloadable("--allow-origin=local", "--set=limits.body_bytes=10000", inputs=inputs)
     url = f"{broker.http}/inputs/p"
-    assert post(broker, 1, 2).json() == {"applied": 2, "skipped": 0, "replayed": False}
+    assert post(broker, 1, 2).json().items() >= {"applied": 2, "skipped": 0, "replayed": False}.items()
     assert ["idempotent-replayed" in post(broker, 3, key="k").headers for _ in range(2)] == [False, True]
     for headers in {}, {"Authorization": f"Bearer {SECRET}0"}, {"Authorization": "Bearer"}:
         assert post(broker, 9, headers=headers).status_code == 401

@@ -13,7 +13,8 @@ const READERS = {
     processed: entry.taken,
     failed: entry.refused + entry.lost,
     kept: entry.set_aside,
-    lastFailure: entry.last_refusal,
+    lastFailure: entry.last_refusal || entry.last_unmatched,
+    outcomes: entry.elements,
   }),
   outputs: entry => ({
     type: "Output",
@@ -23,8 +24,14 @@ const READERS = {
   }),
   triggers: entry => ({ type: "Trigger", processed: entry.runs, failed: entry.failures }),
   retention: entry => ({ type: "Retention", processed: entry.expired, failed: entry.failures }),
-  history: entry => ({ type: "History", processed: entry.recorded, failed: entry.failures }),
+  history: entry => ({
+    type: "History",
+    processed: entry.recorded,
+    failed: entry.failures,
+    outcomes: { skipped: entry.skipped },
+  }),
 };
+const OUTCOME_LABELS = { unchanged: "already there", future: "from the future", unmatched: "matched nothing" };
 const COLUMNS = [
   ["Name", renderName, "name"],
   ["Type", row => row.type],
@@ -35,14 +42,18 @@ const COLUMNS = [
   ["Silent for", row => (row.silence_s === undefined ? "–" : formatUptime(row.silence_s)), "number"],
   ["Failed", row => row.failed, "number"],
   ["To retry", row => formatCount(row.kept ?? null), "number"],
+  ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "prose"],
   ["Last problem", row => row.trouble || row.lastFailure || "–", "prose"],
 ];
 const EXAMPLE_SETTINGS = `# Apply an update for each MQTT message.
 [inputs.sensors]
 url = "mqtt://localhost:1883/sensors/+"
 update = """
-DELETE { ?sensor <urn:t> ?old } INSERT { ?sensor <urn:t> ?t }
-WHERE { OPTIONAL { ?sensor <urn:t> ?old } }"""
+DELETE { ?sensor <urn:t> ?old ; <urn:at> ?then }
+INSERT { ?sensor <urn:t> ?t ; <urn:at> ?at }
+WHERE { OPTIONAL { ?sensor <urn:t> ?old ; <urn:at> ?then } }"""
+newest_by = "at"
+bindings = {at = "$time"}
 types = {sensor = "iri", t = "xsd:decimal"}
 
 # Post the changes of a query's results to a webhook.
@@ -89,6 +100,14 @@ export function createIntegrationTable() {
     element: el("div", { class: "titled" }, el("h3", {}, title), table.element),
     show: health => table.show(listRows(health)),
   };
+}
+
+/** Describe what has become of an input's elements or of a history's rows, as in "98 changed, 2 refused". */
+function describeOutcomes(counts) {
+  const parts = Object.entries(counts)
+    .filter(([, count]) => count > 0)
+    .map(([outcome, count]) => `${formatCount(count)} ${OUTCOME_LABELS[outcome] ?? outcome}`);
+  return parts.join(", ") || "–";
 }
 
 function renderName({ name, type }) {

@@ -28,7 +28,9 @@ def create_converter(update, **settings):
 
 
 def convert(converter, body):
-    return combine_updates(converter.convert(InputMessage("a/b", body.encode(), None)).updates)
+    converted = converter.convert(InputMessage("a/b", body.encode(), None))
+    converted.raise_if_refused()
+    return combine_updates(converted.updates)
 
 
 async def test_inline_update_is_applied_for_each_mqtt_message(mosquitto, connector, engine):

@@ -224,7 +224,7 @@ async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(templ
 )
 def test_invalid_message_is_refused(template, settings, body, reason):
     with pytest.raises(MalformedRequest, match=reason):
-        template(**settings).convert(InputMessage("a/b", body.encode(), ARRIVAL))
+        template(**settings, receive=True).convert(InputMessage("a/b", body.encode(), ARRIVAL)).raise_if_refused()
 
 
 @pytest.mark.parametrize("number", ["0.0008333333333333334", "5.551115123125783e-17", "3.4028235e38", "1e-05"])

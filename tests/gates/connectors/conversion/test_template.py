@@ -52,7 +52,7 @@ def test_json_message_fields_are_substituted_for_the_variables_of_the_sparql_upd
 def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
     mapper = template(room="$topic", t="$body", by="$topic.2")
     with pytest.raises(MalformedRequest, match="home/kitchen/t"):  # no absolute IRI
-        mapper.convert(message("21.5"))
+        mapper.convert(message("21.5")).raise_if_refused()
     text = (
         template(room="$key", t="$body", by="$topic.2")
         .convert(message("21.5", kafka_record_key="urn:a"))
@@ -84,7 +84,7 @@ def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
 )
 def test_invalid_message_is_rejected_with_a_reason(template, body, expected):
     with pytest.raises(MalformedRequest, match=expected):
-        template().convert(message(body))
+        template().convert(message(body)).raise_if_refused()
 
 
 def test_unknown_update_or_binding_name_prevents_startup(template):

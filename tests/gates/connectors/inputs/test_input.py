@@ -203,7 +203,7 @@ async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(
         await publish(mosquitto, "Room 180", '[{"t": 1}]')
         await until(lambda: health()["taken"] == 4)
         assert (health()["skipped"], health()["unchanged"], health()["last_unchanged"]) == (2, 2, "Room 180")
-    assert "changed nothing" in caplog.text
+    assert "matched nothing" in caplog.text
 
 
 async def test_input_subscribes_to_an_mqtt_server_that_requires_a_client_certificate(mosquitto_with, counter, tmp_path):

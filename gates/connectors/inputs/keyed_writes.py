@@ -1,0 +1,63 @@
+"""Submits updates under the idempotency keys that an input stores, and finds out whether such a key was applied."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from dataclasses import dataclass, replace
+
+from triplewire.broker.errors import BrokerError, IdempotencyKeyReused
+from triplewire.broker.model import Elements, Update, UpdateResult
+from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.update.combined import build_element_update
+from triplewire.gates.sparql.update import WriteExecutor
+
+from .refusals import is_broker_trouble
+
+
+def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
+    """Encode the idempotency key of a client's request as a text that can be stored with a set-aside message."""
+    return json.dumps([sender, key, fingerprint])
+
+
+@dataclass(frozen=True, slots=True)
+class KeyedWrites:
+    """The way from an input to the store. A key is empty, the input's own, or from `encode_sender_key`.
+
+    `recognizes_keys` says whether the store deduplicates updates by idempotency key. A remote store does not.
+    """
+
+    executor: WriteExecutor
+    recognizes_keys: bool
+
+    async def submit(self, key: str, elements: Elements, rights: Rights = ALL_RIGHTS) -> UpdateResult | None:
+        """Apply some elements as one update, or raise `BrokerError`."""
+        update = _decode_sender_key(build_element_update(elements, key))
+        return await self.executor.submit(update if rights is ALL_RIGHTS else replace(update, rights=rights))
+
+    async def was_applied(self, key: str) -> bool:
+        """Return whether an update with a key was applied.
+
+        The store looks a key up before it runs an update, and does not remember the key of an update that fails. So an
+        update that is certain to fail, such as dropping a nonexistent graph, tests the key without consuming it.
+
+        Raises:
+            BrokerError: The broker cannot apply updates at the moment, or the key belongs to another message.
+        """
+        if not (key and self.recognizes_keys):
+            return False
+        probe = Update(f"DROP GRAPH <{uuid.uuid4().urn}>", idempotency_key=key)
+        try:
+            result = await self.executor.submit(_decode_sender_key(probe))
+        except BrokerError as error:
+            if is_broker_trouble(error) or error.code == IdempotencyKeyReused.code:
+                raise
+            return False
+        return result is not None and result.was_already_applied
+
+
+def _decode_sender_key(update: Update) -> Update:
+    if not update.idempotency_key.startswith("["):
+        return update
+    sender, key, fingerprint = json.loads(update.idempotency_key)
+    return replace(update, sender_client_id=sender, idempotency_key=key, request_digest=fingerprint)
