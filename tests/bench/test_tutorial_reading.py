@@ -29,7 +29,8 @@ PHASES = {"warm-up": (500, 0), "10 a second": (100, 0.1), "100 a second": (500, 
 
 def start_broker(folder, mqtt_port, executable):
     settings = read_tutorial_file("broker.toml").replace(":1883", f":{mqtt_port}").replace(":5000", f":{free_port()}")
-    settings = settings.replace("must_change = true", "")  # it costs nothing, and a baseline may not know it
+    if executable != list_executables()["current"]:  # a baseline may not know the setting
+        settings = settings.replace('newest_by = "at"', "")
     (folder / "broker.toml").write_text(settings, encoding="utf-8")
     (folder / "shapes.ttl").write_text(read_tutorial_file("shapes.ttl"), encoding="utf-8")
     return MeasuredBroker("tutorial", executable, ["--config", "broker.toml", "--data", "data"])

@@ -96,7 +96,10 @@ def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(browser, 
         expect(page.get_by_role("img", name="Throughput: 3 series")).to_be_visible()
         rows = page.locator("#integrations tr")
         expect(rows.first.locator("td")).to_have_text(
-            ["door-counters", "Input", "OK", "41", "0", "0 s", re.compile(r"\d"), "1", "1", re.compile("doors/garage")]
+            [
+                *("door-counters", "Input", "OK", "41", "0", "0 s", re.compile(r"\d"), "1", "1"),
+                *(re.compile("changed.*, 1 refused"), re.compile("doors/garage")),
+            ]
         )
         expect(rows.nth(1)).to_have_text(re.compile("co2-webhookOutputOK[1-9]"))
         expect(rows.nth(2)).to_have_text(re.compile("ventilateTriggerOK[1-9]"))
@@ -122,7 +125,7 @@ def test_input_that_is_behind_shows_its_queue_and_its_lag(page, broker):
     page.route("**/health", lambda route: route.fulfill(json=health))
     open_panel(page, "Overview")
     expect(page.locator("#integrations tr").first.locator("td")).to_have_text(
-        ["sensors", "Input", "Behind", "7", "2,500+", "94.2 s", "0 s", "0", "3", "94 s behind"]
+        ["sensors", "Input", "Behind", "7", "2,500+", "94.2 s", "0 s", "0", "3", "\N{EN DASH}", "94 s behind"]
     )
 
 

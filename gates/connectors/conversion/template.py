@@ -135,7 +135,7 @@ class MessageToUpdateConverter:
         limit = self._config.elements
         contexts: list[MessagePathContext] = []
         for page in pages:
-            elements = list(islice(self._find_json_elements(page), limit + 1))
+            elements: Sequence[tuple[str | int, Any]] = list(islice(self._find_json_elements(page), limit + 1))
             if len(contexts) + len(elements) > limit:
                 raise RequestTooLarge(f"the message has more elements than the {limit} that `elements` allows")
             if self._config.format == "senml":

@@ -56,9 +56,12 @@ class FeedApplier:
         self._applied_delivery_id = ""
         await self._applier.apply_next([version], settings)
         is_incomplete = version.converted is not None and version.converted.is_incomplete_snapshot
-        if version.state is DeliveryState.APPLIED and not is_incomplete:
+        is_applied = version.state is DeliveryState.APPLIED
+        if is_applied and not is_incomplete:
             self._applied_delivery_id = delivery_id
         if version.state is not DeliveryState.PENDING:
-            await self._attempts.repeat(partial(self._ledger.remove_copies, body, version.idempotency_key))
+            await self._attempts.repeat(
+                partial(self._ledger.remove_copies, body, version.idempotency_key, is_applied=is_applied)
+            )
         document.converted = version.converted
         document.state = version.state

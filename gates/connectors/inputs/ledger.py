@@ -191,16 +191,18 @@ class InputLedger:
         if self._max_set_aside_bytes:
             await self._state_file.call(self._state_file.set_aside.mark_urgent)
 
-    async def remove_copies(self, body: bytes, delivery_key: str) -> None:
-        """Delete the stored messages with this body and their parts, except for those of one delivery.
+    async def remove_copies(self, body: bytes, delivery_key: str, *, is_applied: bool) -> None:
+        """Delete the stored messages with the body of a delivery, except for that delivery's own.
 
-        A snapshot also supersedes the parts of all other documents.
+        If it `is_applied`, also delete the parts of such messages, and for a snapshot those of all others. Otherwise
+        the parts stay, because a return to the earlier settings does not apply the document again.
         """
         messages = self._state_file.set_aside
         is_snapshot = bool(self._settings.current.config.before)
 
         def remove() -> None:
-            messages.remove_copies(self._hide_in_body(body), None if is_snapshot else digest_body(body), delivery_key)
+            digest = None if is_snapshot else digest_body(body)
+            messages.remove_copies(self._hide_in_body(body), digest if is_applied else "", delivery_key)
 
         if messages.summary.message_count:
             await self._state_file.call(remove)

@@ -269,6 +269,6 @@ def test_history_that_skips_its_rows_is_reported_unless_it_filters(site):
     inputs = {"post": POSTS | {"newest_by": "", "types": RECIPE["types"] | {"at": "xsd:string"}}}
     broker = site(inputs=inputs, history={"h": HISTORY})
     post(broker, [*map(build_reading, range(5))])
-    assert "?at" in broker.health()["problems"]["history"]
+    assert "?at" in broker.health()["problems"]["history"]["reason"]
     broker.reload(inputs=inputs, history={"h": HISTORY | {"filters": True}})
     assert broker.health()["status"] == "ok"

@@ -18,7 +18,8 @@ from triplewire.broker.update.planners import build_update_planners
 
 ONE_OPERATION = """DELETE {{ ?s <urn:v> ?v ; <urn:at> ?then }} INSERT {{ ?s <urn:v> {value} ; <urn:at> {time} }}
     WHERE {{ ?s <urn:id> "{id}" OPTIONAL {{ ?s <urn:v> ?v }} OPTIONAL {{ ?s <urn:at> ?then }} }}"""
-TWO_OPERATIONS = """DELETE {{ ?s <urn:v> ?v ; <urn:at> ?then }} WHERE {{ ?s <urn:id> "{id}" ; <urn:v> ?v ; <urn:at> ?then }} ;
+TWO_OPERATIONS = """DELETE {{ ?s <urn:v> ?v ; <urn:at> ?then }}
+    WHERE {{ ?s <urn:id> "{id}" ; <urn:v> ?v ; <urn:at> ?then }} ;
     INSERT {{ ?s <urn:v> {value} ; <urn:at> {time} }} WHERE {{ ?s <urn:id> "{id}" }}"""
 START = datetime(2020, 1, 1, tzinfo=UTC)
 FUTURE_DAY = 100_000

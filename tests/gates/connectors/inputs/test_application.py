@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import pytest
@@ -23,14 +22,14 @@ class InterruptedWrites:
     def __init__(self, scheduler, *, is_written):
         self._scheduler = scheduler
         self._is_written = is_written
-        self.has_failed = asyncio.Event()
+        self.has_failed = False
 
-    async def submit(self, update):
+    async def submit(self, update, **_):
         if update.elements is None or len(update.elements.updates) > 1:
             return await self._scheduler.submit(update)
         if self._is_written:
             await self._scheduler.submit(update)
-        self.has_failed.set()
+        self.has_failed = True
         raise Overloaded("killed")
 
 
@@ -91,14 +90,14 @@ async def test_interrupted_retry_applies_each_element_once(engine, receive, regi
 
 @pytest.mark.parametrize("is_written", [False, True])
 async def test_redelivery_leaves_out_the_elements_that_are_set_aside(
-    engine, run_connectors, feed, register, readings, is_written
+    engine, run_connectors, feed, register, readings, *, is_written
 ):
     await register(1)
     feed.document = encode_readings(1, 2)
     inputs = {"a": build_feed_settings(feed.url, update=UPDATE)}
     writes = InterruptedWrites(engine.scheduler, is_written=is_written)
     async with run_connectors(writes, inputs=inputs):
-        await writes.has_failed.wait()
+        await until(lambda: writes.has_failed)
     await register(2)
     async with run_connectors(inputs=inputs) as connectors:
         await until(lambda: read_health(connectors)["taken"])
@@ -137,6 +136,15 @@ async def test_large_document_is_stored_without_its_applied_elements(poll, feed,
         await register(50)
         assert (await retry(connectors)).applied == 1
     assert await readings() == [*range(1, 51)]
+
+
+async def test_typo_that_is_taken_back_leaves_the_elements_of_a_feed_set_aside(poll, feed, register):
+    await register(1)
+    for each in "readings", "typo", "readings":
+        async with poll(update=UPDATE, each=each) as connectors:
+            await serve(feed, encode_readings(1, 2))
+            stored = await list_stored(connectors)
+    assert [[*message.element_names.values()] for message in stored] == [[1]]
 
 
 async def test_corrected_feed_deletes_the_elements_that_it_applies_again(poll, feed, register):
