@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
+from decimal import Decimal
 from typing import NamedTuple, TypeAlias
 
 import pyoxigraph
@@ -36,6 +37,7 @@ _NUMBER_TYPES |= {
     for name in ("unsignedLong", "positiveInteger", "nonNegativeInteger", "negativeInteger", "nonPositiveInteger")
 }
 _INTEGER_TYPE = 2
+_DOUBLE_TYPE = 4
 _PLAIN_NUMBER_TYPES = {f"<{_NUMBER_DATATYPES[code]}>": code for code in (2, 3, 4)}  # a float would be rounded
 _PLAIN_NUMBER_PATTERN = re.compile(r"-?[0-9]{1,15}(?:\.[0-9]{1,18})?")
 _NUMBER_PATTERN = re.compile(r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
@@ -91,15 +93,27 @@ def encode_value(term: Term | None) -> Value:
 def encode_number(text: str, datatype: str) -> Value | None:
     """Convert the text of a plain number to a value. This is a fast path for `encode_value` that parses no term.
 
-    `datatype` is an IRI in angle brackets. Return None if the store might normalize the number's text, or the datatype
-    is not a plain one. The caller must then take the general path.
+    `datatype` is an IRI in angle brackets. Return None if the store might normalize an integer or a decimal, or the
+    datatype is not a plain one. The caller must then take the general path.
     """
     code = _PLAIN_NUMBER_TYPES.get(datatype)
+    if code == _DOUBLE_TYPE and _NUMBER_PATTERN.fullmatch(text):
+        return _encode_double(float(text))
     if code is None or not _PLAIN_NUMBER_PATTERN.fullmatch(text) or (code == _INTEGER_TYPE and "." in text):
         return None
     number = float(text)
     text = text.removesuffix(".0")
     return (code, number, None) if _format_number(number) == text != "-0" else None
+
+
+def _encode_double(number: float) -> Value | None:
+    """Encode a finite double in the store's form, which has the fewest digits and no exponent."""
+    if 1e-4 <= abs(number) < 1e16:  # In this range, Python writes no exponent either.
+        return _DOUBLE_TYPE, number, None
+    if not math.isfinite(number):
+        return None
+    text = f"{Decimal(_format_number(number)):f}"
+    return encode_value(Literal(text, datatype=NamedNode(_NUMBER_DATATYPES[_DOUBLE_TYPE])))
 
 
 def format_value(code: int, number: float | None, text: str | None) -> str:
@@ -144,7 +158,7 @@ def parse_time(text: str, zone: tzinfo = UTC) -> int | None:
     if match is None:
         return None
     try:
-        moment = datetime.fromisoformat(f"{match[1]}T{match[2] or '00:00'}{match[3] or ''}")
+        moment = datetime.fromisoformat(text if match[2] else f"{match[1]}T00:00{match[3] or ''}")
     except ValueError:
         return None
     return to_microseconds(moment if match[3] else moment.replace(tzinfo=zone))

@@ -135,9 +135,13 @@ def _normalize_object(quad: Quad) -> Term:
 
 
 def _parse_plain_number(cell: str) -> Value | None:
-    """Convert a number that needs no normalizing, many times faster than the general path, or else return None."""
+    """Convert a double or a number that needs no normalizing, far faster than the general path. Else return None."""
     if cell.startswith('"'):
         text, _, datatype = cell[1:].partition('"^^')
+    elif "e" in cell or "E" in cell:
+        if not _BARE_TERM_PATTERN.fullmatch(cell):
+            return None
+        text, datatype = cell, f"<{XSD}double>"
     else:
         text, datatype = cell, f"<{XSD}decimal>" if "." in cell else f"<{XSD}integer>"
     return encode_number(text, datatype)

@@ -22,9 +22,10 @@ def parse(text, *, is_csv=False):
 def test_numbers_become_the_terms_that_the_dataset_would_have():
     rng = random.Random(1)
     cells = [f'"18446744073709551615"^^<{XSD}unsignedLong>', f'"NaN"^^<{XSD}double>', "true", '"a\\tb"@en', "1e3"]
-    for _ in range(2000):
+    for _ in range(4000):
         text = rng.choice(["", "", "-", "+"]) + str(rng.randrange(10 ** rng.randrange(20))).zfill(rng.randint(1, 2))
         text += rng.choice(["", ".0", ".50", f".{rng.randrange(10 ** rng.randrange(20))}", ".00001"])
+        text += rng.choice(["", "", "e0", f"E{rng.randint(-25, 25)}", f"e{rng.randint(-400, 400):+}"])
         datatype = rng.choice(["", "integer", "decimal", "double", "float", "int"])
         cells.append(f'"{text}"^^<{XSD}{datatype}>' if datatype else text)
     store = pyoxigraph.Store()
