@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import math
 import tempfile
 import warnings
 from collections.abc import Callable, Iterator, Sequence
@@ -22,9 +23,10 @@ from .loading.backfill import PointUploader, find_history
 from .loading.online import BULK_LOAD_HTTP_URGENCY
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
+    from pyspark.sql import Column, DataFrame
 
 _ROWS_PER_SLICE: Final = 50_000
+_DOUBLE_BYTES: Final = 8
 
 
 def write_points(
@@ -39,6 +41,7 @@ def write_points(
     The rows are first checked and written to a temporary file on this machine, so a bad row or a failed Spark job
     stores nothing. They are then sent in chunks, each of which is retried for five minutes while the broker is
     unavailable. Repeating the call is harmless. A warning tells of points that the history did not accept.
+    Of several rows with the same key and time, the last one stays.
 
     Args:
         frame: The columns that `read_points` returns: `key` or each `key_VARIABLE`, `time` with a zone, and `value`,
@@ -107,6 +110,12 @@ def _read_pandas_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequen
 
 
 def _list_cells(column: Any) -> list[Any]:
+    if isinstance(column.dtype, pd.CategoricalDtype) and column.cat.categories.dtype.kind == "f":
+        column = column.astype(column.cat.categories.dtype)
+    if column.dtype.kind == "f" and column.dtype.itemsize < _DOUBLE_BYTES:
+        # Widening would turn 99.9 into 99.9000015258789.
+        digits = column.to_numpy(f"f{column.dtype.itemsize}", na_value=math.nan).astype(str)
+        column = pd.Series(digits.astype(float))
     return list(column.astype(object).mask(column.isna(), None))
 
 
@@ -114,9 +123,21 @@ def _read_spark_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequenc
     """Return the same rows as `_read_pandas_rows`. The driver holds one partition at a time."""
     from pyspark.sql import functions as F
 
-    if (time_type := dict(frame.dtypes)["time"]) != "timestamp":
-        raise SourceError(f"the column time must be of the type timestamp, not {time_type}")
-    values = [F.col(name) if name in frame.columns else F.lit(None).alias(name) for name in ("value", "text")]
-    rows = frame.select(*key_columns, F.unix_micros("time").alias("time"), *values)
-    # The broker stores the points of one key fastest if they come together.
-    return iter(rows.orderBy(*key_columns, "time").toLocalIterator())
+    types = dict(frame.dtypes)
+    if types["time"] != "timestamp":
+        raise SourceError(f"the column time must be of the type timestamp, not {types['time']}")
+
+    def select(name: str) -> Column:
+        column = F.col(name) if name in types else F.lit(None)
+        # Widening would turn 99.9 into 99.9000015258789.
+        return (column.cast("string").cast("double") if types.get(name) == "float" else column).alias(name)
+
+    rows = frame.select(
+        *map(select, key_columns),
+        F.unix_micros("time").alias("time"),
+        select("value"),
+        select("text"),
+        F.monotonically_increasing_id().alias("position"),
+    )
+    # The broker stores the points of one key fastest if they come together, and keeps the last one for each time.
+    return iter(rows.orderBy(*key_columns, "time", "position").drop("position").toLocalIterator())

@@ -123,3 +123,21 @@ def test_spark_frame_gives_the_same_points_as_pandas(spark, broker, client, key)
     pd.testing.assert_frame_equal(copy, original)
     with pytest.raises(SourceError):
         write_points(frame.withColumn("time", frame["time"].cast("string")), "observations", client)
+
+
+@pytest.mark.parametrize("dtype", ["float32", "Float32", "float32[pyarrow]"])
+def test_narrow_floats_keep_their_digits_and_the_last_row_wins(client, key, dtype):
+    frame = pd.concat([build_frame(key, [8, 12, 0.1]), build_frame(key, [99.9, 8, None])]).astype({"value": dtype})
+
+    write_points(frame, "observations", client)
+
+    assert list_values(client, key) == [99.9, 8, 0.1]
+
+
+@pytest.mark.parametrize("partitions", [1, 7])
+def test_spark_floats_keep_their_digits_and_the_last_row_wins(spark, client, key, partitions):
+    columns = f"'{key}' key", "timestamp_seconds(id % 2) time", "float((1099 - id) / 10) value"
+
+    write_points(spark.range(0, 102, 1, partitions).selectExpr(*columns), "observations", client)
+
+    assert list_values(client, key) == [99.9, 99.8]
