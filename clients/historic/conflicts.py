@@ -32,6 +32,11 @@ class ValueConflicts:
     example: str
     separating_columns: tuple[str, ...] | None = None
 
+    @classmethod
+    def from_subject(cls, observations: int, subject: str) -> ValueConflicts:
+        """Create conflicts whose example is an IRI in angle brackets, or a point's key and time in TSV."""
+        return cls(observations, " ".join(cell.strip("<>") for cell in subject.split("\t")))
+
     def describe(self, unused_columns: Sequence[str] = ()) -> str:
         """Return the warning for the user. `unused_columns` are suggested if the rows were not compared."""
         count = "1 observation gets" if self.observations == 1 else f"{self.observations:,} observations get"

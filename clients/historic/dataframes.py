@@ -27,7 +27,7 @@ from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
 from triplewire.clients.historic.loading.loading import load_into_broker
 from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, RETENTION_RAN_WARNING, OnlineLoadSettings
-from triplewire.clients.historic.parts.parts import PartsManifest
+from triplewire.clients.historic.parts.output import PartsManifest
 from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
 from triplewire.clients.historic.sources.shared_files import prepare_sources
 from triplewire.clients.settings import ClientSettings

@@ -1,4 +1,4 @@
-"""The SOSA namespace, and regular expressions for IRIs and language tags.
+"""The terms of an observation, and regular expressions for numbers, IRIs and language tags.
 
 The expressions mean the same in Python and in Java (Spark's `rlike`). Non-ASCII characters appear literally,
 because the two languages escape them differently.
@@ -6,7 +6,18 @@ because the two languages escape them differently.
 
 from __future__ import annotations
 
+from triplewire.broker.namespaces import RDF
+
 SOSA = "http://www.w3.org/ns/sosa/"
+RDF_TYPE = f"<{RDF}type>"
+SOSA_OBSERVATION = f"<{SOSA}Observation>"
+SOSA_MADE_BY_SENSOR = f"<{SOSA}madeBySensor>"
+SOSA_RESULT_TIME = f"<{SOSA}resultTime>"
+SOSA_OBSERVED_PROPERTY = f"<{SOSA}observedProperty>"
+SOSA_SIMPLE_RESULT = f"<{SOSA}hasSimpleResult>"
+
+NUMERIC_RESULT_PATTERN = r"^[-+.0-9Ee]+$"
+"""Matches the results that may count for the range of a property in a report, which INF and NaN do not."""
 
 IRI_UCSCHAR_RANGES = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
     f"{chr(plane << 16 if plane < 0xE else 0xE1000)}-{chr((plane << 16) + 0xFFFD)}" for plane in range(1, 0xF)

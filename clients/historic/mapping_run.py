@@ -4,94 +4,37 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping as Mappings
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
-from triplewire.clients.historic.execution.point_records import describe_point_lines
-from triplewire.clients.historic.execution.records import NQUADS_LINES, QUADS_COLUMN, SUBJECT_COLUMN, LineFormat
+from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.parts.merging import POINT_MERGER, QUAD_MERGER, RecordMerger
 from triplewire.clients.historic.parts.omissions import OmissionCounter
-from triplewire.clients.historic.parts.parts import (
-    PartFileSettings,
-    PartsManifest,
-    hash_mapping_plan,
-    summarize_mapping_output,
-    write_manifest,
-    write_sorted_quad_records,
-)
+from triplewire.clients.historic.parts.output import MappingRunSettings, PartsManifest
+from triplewire.clients.historic.parts.parts import write_sorted_quad_records
 from triplewire.clients.historic.parts.quarantine import RejectedRowQuarantine, check_quarantine
-from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
+from triplewire.clients.historic.parts.report import MappingReport
 from triplewire.clients.historic.parts.sorting import (
     REJECTED_ROWS_OUTPUT_KIND,
     PartitioningSample,
     choose_sample_fraction,
 )
-from triplewire.clients.historic.plain.preview import preview_files
+from triplewire.clients.historic.plain.preview import add_separating_columns
 from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 from .conflicts import ValueConflicts
 from .dataframes import map_to_quads
-from .errors import HistoryError
 from .lexical import SOSA
 from .mappings import override_source_paths
-from .part_files import NQUADS_FORMAT, POINTS_FORMAT
 from .plan import MappingPlan
 from .point_mapping import PointMapping
 
-REJECTED_ROWS_FOLDER: Final = "quarantine"
 PREVIEW_ROWS: Final = 1000
 _MAX_COUNTED_BYTES: Final = 256 << 20
-
-
-@dataclass(frozen=True, slots=True)
-class MappingRunSettings:
-    """Settings for converting source files to N-Quads: how to write the files, and what to do with rejected rows.
-
-    Attributes:
-        rejected_rows_folder: Folder for rejected rows. The default is `OUT/quarantine`.
-        rejected_row_limit: Limit on rejected rows, above which the run fails.
-        part_file_settings: Settings for writing the parts.
-    """
-
-    rejected_rows_folder: str | None = None
-    rejected_row_limit: RejectedRowLimit = field(default_factory=RejectedRowLimit)
-    part_file_settings: PartFileSettings = field(default_factory=PartFileSettings)
-
-
-class _QuadContent:
-    """The steps of a run that depend on what its parts contain, for parts with quads."""
-
-    part_format = NQUADS_FORMAT
-
-    def __init__(self, plan: MappingPlan) -> None:
-        self.plan = plan
-
-    def prepare_records(self, _compiled: CompiledMapping) -> LineFormat:
-        return NQUADS_LINES
-
-    def adjust_report(self, report: MappingReport) -> MappingReport:
-        return report
-
-
-class _PointContent:
-    """The steps of `_QuadContent`, for parts with the points of a history."""
-
-    part_format = POINTS_FORMAT
-
-    def __init__(self, points: PointMapping) -> None:
-        self.plan = points.plan
-        self._points = points
-
-    def prepare_records(self, compiled: CompiledMapping) -> LineFormat:
-        compiled.switch_to_points(self._points)
-        return describe_point_lines(self._points)
-
-    def adjust_report(self, report: MappingReport) -> MappingReport:
-        return replace(report, quads=0, points=report.observations)
 
 
 def run_mapping(
@@ -112,52 +55,33 @@ def run_mapping(
         HistoryError: `out` already has parts, or cannot be written, or the session would misread times.
     """
     settings = settings or MappingRunSettings()
-    content = _PointContent(mapping) if isinstance(mapping, PointMapping) else _QuadContent(mapping)
-    mapping = override_source_paths(content.plan, paths)
-    quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
+    plan = override_source_paths(mapping.plan if isinstance(mapping, PointMapping) else mapping, paths)
+    quarantine_path = settings.locate_quarantine(out)
     check_quarantine(spark, quarantine_path)
-    omissions = OmissionCounter(mapping)
-    with map_to_quads(spark, mapping, shared_folder=out) as mapped:
+    omissions = OmissionCounter(plan)
+    with map_to_quads(spark, plan, shared_folder=out) as mapped:
         compiled = mapped.compiled
-        line_format = content.prepare_records(compiled)
+        merger: RecordMerger = QUAD_MERGER
+        if isinstance(mapping, PointMapping):
+            compiled.switch_to_points(mapping)
+            merger = POINT_MERGER
+        records = compiled.build_records(omissions.observe)
         output = write_sorted_quad_records(
-            compiled.build_records(omissions.observe),
-            out,
-            settings.part_file_settings,
-            _map_sample_of_rows(compiled),
-            line_format,
+            records, out, settings.part_file_settings, _map_sample_of_rows(compiled), merger
         )
         quarantine = RejectedRowQuarantine(spark, output, list(compiled.tables.values()))
         rejected_count, reasons = quarantine.count_rejections()
-        rejection_fields: dict[str, Any] = {"rejected": rejected_count, "reasons": reasons}
+        row_count = output.report.rows + rejected_count - quarantine.rows_counted_in_statistics
+        report = replace(output.report, rows=row_count, rejected=rejected_count, reasons=reasons, notes=compiled.notes)
         if rejected_count:
             quarantine.write(quarantine_path)
-            rejection_fields |= {
-                "quarantine": quarantine_path,
-                "examples": quarantine.read_example_per_reason(quarantine_path),
-            }
+            report = replace(
+                report, quarantine=quarantine_path, examples=quarantine.read_example_per_reason(quarantine_path)
+            )
     output.remove_output_kind(REJECTED_ROWS_OUTPUT_KIND)  # The quarantine has them now.
-    parts, report = summarize_mapping_output(spark, output)
-    report = omissions.add_to_report(report)
-    row_count = report.rows + rejected_count - quarantine.rows_counted_in_statistics
-    notes = compiled.notes
-    if not settings.rejected_row_limit.allows(rejected_count, row_count):
-        message = f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.rejected_row_limit}"
-        raise TooManyRejectedRows(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
-    sources = tuple(source.path for source in mapping.sources)
-    write_manifest(output, PartsManifest(parts, hash_mapping_plan(mapping), sources, content.part_format))
-    report = content.adjust_report(report)
-    if report.conflicts is not None:
-        report = replace(report, conflicts=_add_separating_columns(report.conflicts, mapping))
-    return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)
-
-
-def _add_separating_columns(conflicts: ValueConflicts, mapping: MappingPlan) -> ValueConflicts:
-    """Compare the rows behind the conflicts, if they are near the start of local files."""
-    with suppress(HistoryError):
-        if (first_conflicts := preview_files(mapping).conflicts) is not None:
-            return replace(conflicts, separating_columns=first_conflicts.separating_columns)
-    return conflicts
+    settings.rejected_row_limit.check(report)
+    PartsManifest.for_mapping(output.parts, plan, merger.part_format).write(output.folder)
+    return replace(omissions.add_to_report(report), conflicts=add_separating_columns(report.conflicts, plan))
 
 
 def _map_sample_of_rows(compiled: CompiledMapping) -> PartitioningSample | None:

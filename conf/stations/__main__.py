@@ -13,12 +13,10 @@ import time
 import tomllib
 from collections.abc import AsyncIterator
 from importlib.resources import files
-from importlib.util import find_spec
 from pathlib import Path
 
 import click
 
-from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.conf.command_line import EXIT_FAILED, run_command, run_until_done_or_signal
 from triplewire.conf.stations.feed import DEFAULT_FEED_PORT, format_feed_url, serve_feed
 from triplewire.conf.stations.generator import NOTICE, read_stations, write_past_readings
@@ -102,12 +100,8 @@ async def _read_broker_url(broker: asyncio.subprocess.Process) -> str | None:
 
 
 async def _import_past(folder: Path, url: str) -> None:
-    if find_spec("pyspark") is None:
-        click.echo(f"\n{describe_missing_extra('Importing past readings', 'spark')}")
-        click.echo("Until then, the charts have only the live readings.")
-        return
     write_past_readings(read_stations(folder / "stations.csv"), folder / "past", int(time.time()))
-    click.echo("The past days appear there when Spark is done.")
+    click.echo("The past days appear there when the import is done.")
     if not await _run_triplewire(folder, f"import past --mapping past.toml --history bikes --url {url}"):
         click.echo("The past readings were not imported. The next start tries again.")
 

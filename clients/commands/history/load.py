@@ -9,13 +9,14 @@ import sys
 from collections.abc import Mapping as Named
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.errors import HistoryError, MappingError
+from triplewire.clients.historic.errors import HistoryError, MappingError, SparkRequired
+from triplewire.clients.historic.input_size import estimate_value_count
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
     InputFingerprintFile,
@@ -26,7 +27,9 @@ from triplewire.clients.historic.loading.resume import (
 )
 from triplewire.clients.historic.mappings import override_source_paths, read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
+from triplewire.clients.historic.parts.output import MappingRunSettings, PartFileSettings
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
+from triplewire.clients.historic.plain.run import MAX_VALUES, run_mapping_without_spark
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
@@ -46,7 +49,10 @@ from .options import (
 )
 from .preview import map_without_spark, print_mapping_preview
 from .progress import show_spinner
-from .register import RegisterDestination, is_spark_option_given
+from .register import RegisterDestination, needs_parts
+
+if TYPE_CHECKING:
+    from triplewire.clients.historic.spark.session import Session
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,10 +81,10 @@ class _MappingJob:
     def has_only_files(self) -> bool:
         return not any(source.uses_spark_reader for source in self.mapping.sources)
 
-    @property
-    def input_bytes(self) -> float:
-        """The size of the sources, or infinity if only Spark can find them."""
-        return (self.has_only_files and total_source_bytes(self.source_paths)) or math.inf
+    def start_session(self, spark: SparkOptions) -> Session:
+        """Start a Spark session that is tuned for the size of the sources."""
+        plan = override_source_paths(self.mapping, self.source_path_overrides)
+        return spark.start_session(value_count=estimate_value_count(plan))
 
 
 class _ImportCommand(SectionedCommand, click.Group):
@@ -156,7 +162,10 @@ class _ImportCommand(SectionedCommand, click.Group):
 @click.option(
     "--quarantine",
     metavar="DIR",
-    help="Write rejected rows here, with file, line and reason.  The folder is replaced.  [below --out]",
+    help=(
+        "Write rejected rows here, with file, line and reason. The folder must be new, empty or an earlier "
+        "quarantine.  [below --out]"
+    ),
 )
 @click.option(
     "--max-rejected",
@@ -171,6 +180,7 @@ class _ImportCommand(SectionedCommand, click.Group):
     help="Import a register even if that removes most of its things, or overwrites those of another register.",
 )
 @click.option("--dry-run", is_flag=True, help="Show the first readings, check the mapping, and write nothing.")
+@click.option("--no-spark", is_flag=True, help=f"Do not start Spark. For local files with up to {MAX_VALUES:,} values.")
 @load_destination_options
 @load_pacing_options
 @spark_options
@@ -190,10 +200,11 @@ def load(  # noqa: PLR0917 - one for each option
     *,
     force: bool,
     dry_run: bool,
+    no_spark: bool,
 ) -> None:
     """Map CSV, JSON or Parquet files to RDF, and load them.
 
-    This command needs the extra `spark`, except for a register or with --dry-run, for local CSV, XLSX and JSON files.
+    The import runs on Spark if the extra `spark` is installed. Large or remote files and joins need it.
     `triplewire import draft` writes a first mapping for a CSV file.
 
     SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
@@ -205,6 +216,9 @@ def load(  # noqa: PLR0917 - one for each option
 
     After an interruption, the same command resumes where it stopped.
     """
+    spark = replace(spark, is_disabled=no_spark)
+    if not spark.is_available and (is_option_given("master") or is_option_given("spark_conf")):
+        raise spark.explain_need(SparkRequired("--master or --spark-conf is given"), "this import")
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
     register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
@@ -212,8 +226,8 @@ def load(  # noqa: PLR0917 - one for each option
     if dry_run:
         print_mapping_preview(mapping_file, mapping, paths, spark)
         return
-    if register is not None and not is_spark_option_given():
-        result = map_without_spark(override_source_paths(mapping, paths), "this import")
+    if register is not None and not needs_parts():
+        result = map_without_spark(override_source_paths(mapping, paths), spark, "this import")
         if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
             register.load_rows(result, _parse_rejection_limit(max_rejected))
@@ -266,8 +280,8 @@ def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
     remote_versions = []
     for path in job.source_paths:
         # A path without a scheme is remote too, if Hadoop's default file system is.
-        if not spark.is_local or total_source_bytes([path]) in (0, math.inf):
-            session = spark.start_session(input_bytes=job.input_bytes)
+        if spark.is_available and (not spark.is_local or total_source_bytes([path]) in (0, math.inf)):
+            session = job.start_session(spark)
             from triplewire.clients.historic.sources.files import describe_file_versions
 
             remote_versions.append(describe_file_versions(session, path))
@@ -284,23 +298,12 @@ def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
 def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
     """Return the hash of the manifest that lists the N-Quads files in `out`, or an empty string if there is none."""
     try:
-        return open_part_files(out, spark.start_session).manifest_hash
+        return open_part_files(out, spark.start_session if spark.is_available else None).manifest_hash
     except PartFilesError:
         return ""
 
 
 def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
-    session = spark.start_session(input_bytes=job.input_bytes)
-    # Imported here, so that other commands and early errors do not need Spark.
-    from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
-    from triplewire.clients.historic.parts.parts import PartFileSettings
-
-    master = session.sparkContext.master or ""
-    # An explicit file: URL is accepted, because the user may have a folder that all machines share.
-    if not master.startswith("local") and "://" not in job.output_folder:
-        raise click.UsageError(
-            f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
-        )
     if job.temporary_folder is not None:
         # Remove the leftovers of an interrupted run or an unfinished load.
         shutil.rmtree(job.temporary_folder, ignore_errors=True)
@@ -311,16 +314,39 @@ def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) ->
     )
     guesses = describe_unchecked_guesses(job.mapping_file)
     try:
-        with show_spinner("mapping"):
-            report = run_mapping(
-                session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings
-            )
+        report = (_map_on_spark if spark.is_available else _map_in_this_process)(job, spark, settings)
     except TooManyRejectedRows as error:
         _write_report(error.report, guesses, job.report_file)
         raise
     _write_report(report, guesses, job.report_file)
     if is_local_path(job.output_folder):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
+
+
+def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings) -> MappingReport:
+    session = job.start_session(spark)
+    # Imported here, so that other commands and early errors do not need Spark.
+    from triplewire.clients.historic.mapping_run import run_mapping
+
+    master = session.sparkContext.master or ""
+    # An explicit file: URL is accepted, because the user may have a folder that all machines share.
+    if not master.startswith("local") and "://" not in job.output_folder:
+        raise click.UsageError(
+            f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
+        )
+    with show_spinner("mapping"):
+        return run_mapping(session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
+
+
+def _map_in_this_process(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings) -> MappingReport:
+    print(f"mapping without Spark (up to {MAX_VALUES:,} values)", file=sys.stderr)
+    try:
+        with show_spinner("mapping"):
+            return run_mapping_without_spark(
+                job.points or job.mapping, job.source_path_overrides, job.output_folder, settings
+            )
+    except SparkRequired as error:
+        raise spark.explain_need(error, "this import") from error
 
 
 def _write_report(report: MappingReport, notes: tuple[str, ...], file: Path | None) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -26,6 +27,7 @@ from triplewire.clients.commands.common import (
     warn_of_expired_times,
 )
 from triplewire.clients.commands.help import SectionOption
+from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.loading.loading import (
     load_into_broker,
     load_into_data_directory,
@@ -93,18 +95,30 @@ class FractionParam(click.ParamType):  # type: ignore[type-arg]  # generic from 
 
 @dataclass(frozen=True, slots=True)
 class SparkOptions:
-    """The Spark master and the Spark settings from the command line."""
+    """The Spark master and the Spark settings from the command line. `is_disabled` stands for --no-spark."""
 
     master: str
     settings: tuple[tuple[str, str], ...] = ()
+    is_disabled: bool = False
+
+    @property
+    def is_available(self) -> bool:
+        """Whether Spark is installed, and the command may use it."""
+        return not self.is_disabled and find_spec("pyspark") is not None
+
+    def explain_need(self, error: SparkRequired, purpose: str) -> click.ClickException:
+        """Return the error for a `purpose` that needs Spark, which is not available."""
+        if find_spec("pyspark") is None:
+            return click.ClickException(f"{error}; {describe_missing_extra(purpose, 'spark')}")
+        return click.ClickException(f"{error}; {purpose} needs Spark, so leave out --no-spark")
 
     @property
     def is_local(self) -> bool:
         """Whether Spark runs on this machine, so that its executors can read local folders."""
         return self.master.startswith("local")
 
-    def start_session(self, *, input_bytes: float = math.inf) -> Session:
-        """Start a Spark session that stops when the command ends, tuned for an input of `input_bytes`.
+    def start_session(self, *, value_count: float = math.inf) -> Session:
+        """Start a Spark session that stops when the command ends, tuned for `value_count` values.
 
         Raises:
             click.ClickException: Spark is not installed.
@@ -120,7 +134,7 @@ class SparkOptions:
                 raise
             raise click.ClickException(describe_missing_extra("this command", "spark")) from error
         owns_session = not is_spark_running()
-        session = spark_session(self.master, "triplewire history", dict(self.settings), input_bytes=input_bytes)
+        session = spark_session(self.master, "triplewire history", dict(self.settings), value_count=value_count)
         if owns_session:
             click.get_current_context().call_on_close(session.stop)
         return session

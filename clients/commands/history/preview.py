@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
 import click
 
-from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
@@ -96,25 +94,25 @@ def print_warning(text: str) -> None:
     click.secho(f"\nWARNING: {escape_control_characters(text)}", fg="red", bold=True, err=True)
 
 
-def map_without_spark(mapping: MappingPlan, purpose: str) -> ImportPreview | None:
+def map_without_spark(mapping: MappingPlan, spark: SparkOptions, purpose: str) -> ImportPreview | None:
     """Map all rows of a register, or the first rows of other sources. Return None if that needs Spark.
 
     Raises:
-        click.ClickException: The mapping needs Spark for `purpose`, and Spark is not installed.
+        click.ClickException: The mapping needs Spark for `purpose`, and Spark is not available.
     """
     try:
         with show_spinner("mapping"):
             return preview_files(mapping) if find_register_iri(mapping) is None else map_all_rows(mapping)
     except SparkRequired as error:
-        if find_spec("pyspark") is None:
-            raise click.ClickException(f"{error}; {describe_missing_extra(purpose, 'spark')}") from error
+        if not spark.is_available:
+            raise spark.explain_need(error, purpose) from error
         return None
 
 
 def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
-    if (preview := map_without_spark(mapping, "any other preview")) is not None:
+    if (preview := map_without_spark(mapping, spark, "any other preview")) is not None:
         return preview
-    session = spark.start_session(input_bytes=0)
+    session = spark.start_session(value_count=0)
     from triplewire.clients.historic.mapping_run import PREVIEW_ROWS, preview_mapping
 
     with show_spinner("mapping"):

@@ -20,13 +20,13 @@ from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option
 from .preview import print_rejections, print_warning, split_quad
 
 _MAX_REMOVED_FRACTION: Final = 0.5
-_OPTIONS_FOR_SPARK: Final = ("out", "report", "quarantine", "master", "spark_conf")
+_OPTIONS_FOR_PARTS: Final = ("out", "report", "quarantine", "master", "spark_conf")
 _OPTIONS_FOR_READINGS: Final = ("history", "data", "engine")
 
 
-def is_spark_option_given() -> bool:
-    """Return whether the command line asks for something that only a run on Spark provides."""
-    return any(map(is_option_given, _OPTIONS_FOR_SPARK))
+def needs_parts() -> bool:
+    """Return whether the command line asks for something that only a run that writes parts provides."""
+    return any(map(is_option_given, _OPTIONS_FOR_PARTS))
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class RegisterDestination:
         self._replace(Register.from_quads(self.mapping, result.quads))
 
     def load_part_files(self, directory: str, _: LoadPacingOptions, spark: SparkOptions) -> None:
-        """Replace the register with the quads that Spark wrote to `directory`. Raises like `load_rows`."""
+        """Replace the register with the quads in the parts of `directory`. Raises like `load_rows`."""
         files = open_part_files(directory, spark.start_session)
         lines: list[str] = []
         for part in files.manifest_entries:

@@ -24,9 +24,9 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from triplewire.broker.namespaces import RDFS, XSD
-from triplewire.clients.historic.execution.records import RDF_TYPE
-from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.parts.parts import PartFileSettings, PartsManifest, write_nquads_part_files
+from triplewire.clients.historic.lexical import RDF_TYPE, SOSA
+from triplewire.clients.historic.parts.output import PartFileSettings, PartsManifest
+from triplewire.clients.historic.parts.parts import write_nquads_part_files
 from triplewire.clients.sparql import SparqlClient
 
 from .archive import Archive

@@ -224,7 +224,9 @@ class CellToLexicalConverter:
     def _format_double(self, text: Column, name: str) -> Column:
         if self.store_intermediate_column is return_column_unstored:
             return canonical_double_in_spark_lambda(text)
-        return canonical_double(text, lambda digits: self.store_intermediate_column(3, f"double of {name}", digits))
+        return canonical_double(
+            text, lambda kind, digits: self.store_intermediate_column(3, f"{kind} double of {name}", digits)
+        )
 
 
 def _apply_r2rml_natural_mapping(value: Column, type_: T.DataType) -> LexicalFormColumns:

@@ -16,7 +16,7 @@ from triplewire.clients.historic.sources.sources import open_source_table, wrap_
 from triplewire.clients.historic.sources.table import SourceTable
 
 from .execution import MappedRows, apply_mapping_rules, build_joined_quad_records, build_quad_records
-from .point_records import build_point_record
+from .point_records import ROW_ORDER_COLUMNS, build_point_record
 from .rdf import parse_lines_to_quad_records, read_rdf_table
 from .repeated_hours import resolve_repeated_dst_hours
 from .unpivot import unpivot_value_columns
@@ -63,7 +63,11 @@ class CompiledMapping:
         for name, rows in self._rows.items():
             records = (build_point_record(mapping, quads) for quads in rows.quads_per_subject)
             self._rows[name] = replace(
-                rows, quad_records_per_subject=tuple(filter(None, records)), nquads_line_arrays=(), rules_with_joins=()
+                rows,
+                quad_records_per_subject=tuple(filter(None, records)),
+                nquads_line_arrays=(),
+                rules_with_joins=(),
+                passed_columns=ROW_ORDER_COLUMNS,
             )
 
     def build_records(self, prepare: Callable[[SourceTable], SourceTable] = lambda table: table) -> DataFrame:

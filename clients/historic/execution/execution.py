@@ -68,6 +68,7 @@ class MappedRows:
         quads_per_subject: The terms from which each of those records is built.
         nquads_line_arrays: Arrays of complete lines, for rules that produce several subjects per row.
         error_rejects_whole_row: If false, a rejected row still produces the quads of its valid rule groups.
+        passed_columns: The columns of the table that each record also gets.
     """
 
     source_table: SourceTable
@@ -80,6 +81,7 @@ class MappedRows:
     quads_per_subject: tuple[Sequence[QuadColumns], ...]
     nquads_line_arrays: tuple[Column, ...]
     error_rejects_whole_row: bool = True
+    passed_columns: tuple[str, ...] = ()
 
     @property
     def dataframe(self) -> DataFrame:
@@ -172,7 +174,12 @@ def _collect_rejection_messages(table: SourceTable, explanations: list[Column]) 
             *explanations,
             F.when(F.col(PARSE_ERROR_COLUMN) == RowRejectionReason.BAD_LINE.value, UNCLOSED_QUOTE_HINT),
         ]
-    return F.array_distinct(F.array_compact(F.array(*explanations)))
+    return _collect_distinct_texts(explanations)
+
+
+def _collect_distinct_texts(texts: list[Column]) -> Column:
+    """Return an array of the distinct texts without nulls. With `array_compact`, Spark would generate no code."""
+    return F.array_except(F.array(*texts), F.array(F.lit(None).cast("string")))
 
 
 def build_quad_records(rows: MappedRows) -> DataFrame:
@@ -201,24 +208,23 @@ def _select_records(rows: MappedRows, position: Column) -> DataFrame:
         and rows.intermediate_columns.positions_per_row == 1
     ):
         return frame.select(
-            *rows.quad_records_per_subject[0].when(is_valid).otherwise(rejection).to_named_columns(F.lit(1))
+            *rows.quad_records_per_subject[0].when(is_valid, otherwise=rejection).to_named_columns(F.lit(1)),
+            *rows.passed_columns,
         )
+
+    def to_struct(record: SubjectQuadsColumns, row_count: Column) -> Column:
+        # Spark's optimizer can lose a column that is selected beside a generator.
+        return F.struct(*record.to_named_columns(row_count), *rows.passed_columns)
+
     # A row must be counted even if it produces no quads.
     first, *others = rows.quad_records_per_subject or [build_rejected_row_record(F.lit(None))]
-    record_columns = [
-        first.to_named_columns(is_valid & (position == 0)),
-        *[record.to_named_columns(F.lit(0)) for record in others],
+    arrays = [
+        F.array(to_struct(first, is_valid & (position == 0)), *[to_struct(record, F.lit(0)) for record in others])
     ]
-    arrays = [F.array(*[F.struct(*columns) for columns in record_columns])]
     for lines in rows.nquads_line_arrays:
         lines_or_empty = F.coalesce(lines, F.array().cast("array<string>"))
-        arrays.append(
-            F.transform(
-                lines_or_empty,
-                lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0))),
-            )
-        )
-    rejected_row = F.array(F.struct(*rejection.to_named_columns(F.lit(1))))
+        arrays.append(F.transform(lines_or_empty, lambda line: to_struct(record_from_nquads_line(line), F.lit(0))))
+    rejected_row = F.array(to_struct(rejection, F.lit(1)))
     if rows.error_rejects_whole_row:
         return frame.select(F.inline(F.when(is_valid, F.concat(*arrays)).otherwise(rejected_row)))
     return frame.select(F.inline(F.concat(*arrays, F.when(is_valid, F.array()).otherwise(rejected_row))))
@@ -300,8 +306,8 @@ def _combine_rejection_conditions(flags: list[RowRejectionCondition]) -> tuple[C
     fault = F.col(PARSE_ERROR_COLUMN)
     if not flags:
         return fault.isNull(), F.array(fault)
-    flagged_reasons = F.array_compact(F.array(*[F.when(flag, reason.value) for reason, flag in flags]))
-    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.array_sort(F.array_distinct(flagged_reasons)))
+    flagged_reasons = _collect_distinct_texts([F.when(flag, reason.value) for reason, flag in flags])
+    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.sort_array(flagged_reasons))
     return fault.isNull() & ~any_true([flag for _, flag in flags]), reasons
 
 

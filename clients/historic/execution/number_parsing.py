@@ -92,7 +92,7 @@ def canonical_decimal(text: Column) -> Column:
     )
 
 
-def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> Column:
+def canonical_double(text: Column, store_column: Callable[[str, Column], Column]) -> Column:
     """Return the canonical xsd:double form of a text, such as `2.05E1` for `20.50`.
 
     INF and NaN stay; an overflow gives null.
@@ -100,27 +100,42 @@ def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> 
     A text with few digits keeps its digits. Otherwise the result has the fewest digits that identify the
     double, which Java before version 19 does not always print (JDK-4511638). Nearly all measurements are
     short and have no exponent, and take a fast path with few operations. `store_column` stores a reused
-    expression as a column.
+    expression as a column with a name.
     """
-    return _format_double(text, store_column(_shorten_long_double(text)))
+    short_digits = store_column("short", _read_short_digits(text))
+    return _format_double(text, short_digits, store_column("long", _shorten_long_double(text)))
 
 
 def _is_short_decimal(text: Column) -> Column:
     return (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_FEW_DIGITS_DECIMAL_PATTERN)
 
 
+def _read_short_digits(text: Column) -> Column:
+    """Return the digits of a short decimal without leading zeros, or null. Casts are faster than Spark's trimming."""
+    return F.when(
+        _is_short_decimal(text), F.abs(F.replace(text, F.lit("."), F.lit("")).try_cast("bigint")).cast("string")
+    )
+
+
 def _shorten_long_double(text: Column) -> Column:
     return F.when(~_is_short_decimal(text), _shortest_round_trip_text(text))
 
 
-def _format_double(text: Column, digits: Column) -> Column:
-    """Return the canonical form of `text`, given the result of `_shorten_long_double` as `digits`."""
+def _format_double(text: Column, short_digits: Column, digits: Column) -> Column:
+    """Return the canonical form of `text`, given the results of `_read_short_digits` and `_shorten_long_double`."""
     sign = F.when(text.startswith("-"), "-").otherwise("")
     special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
     general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(special)
-    return F.when(_is_short_decimal(text), F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))).otherwise(
-        general_form
-    )
+    return F.when(short_digits.isNotNull(), _format_short_decimal(text, sign, short_digits)).otherwise(general_form)
+
+
+def _format_short_decimal(text: Column, sign: Column, digits: Column) -> Column:
+    places = F.when(text.contains("."), F.octet_length(text) - F.instr(text, ".")).otherwise(0)
+    exponent = F.when(digits == "0", 0).otherwise(F.octet_length(digits) - 1 - places)
+    fraction = F.substring(digits, 2, _EXACT_DOUBLE_DIGITS)
+    trimmed_fraction = F.when(fraction.try_cast("bigint") > 0, F.rtrim(fraction, F.lit("0"))).otherwise("0")
+    fraction = F.when(digits.endswith("0") | (F.octet_length(digits) == 1), trimmed_fraction).otherwise(fraction)
+    return F.concat(sign, F.substring(digits, 1, 1), F.lit("."), fraction, F.lit("E"), exponent.cast("string"))
 
 
 def _shortest_round_trip_text(text: Column) -> Column:
@@ -136,7 +151,12 @@ def _shortest_round_trip_text(text: Column) -> Column:
 
 def canonical_double_in_spark_lambda(text: Column) -> Column:
     """Return the canonical xsd:double form of a text, inside a Spark lambda, where no columns can be stored."""
-    return _bind(text, lambda bound: _bind(_shorten_long_double(bound), lambda digits: _format_double(bound, digits)))
+    return _bind(
+        text,
+        lambda bound: _bind(
+            _shorten_long_double(bound), lambda digits: _format_double(bound, _read_short_digits(bound), digits)
+        ),
+    )
 
 
 def _bind(value: Column, build: Callable[[Column], Column]) -> Column:

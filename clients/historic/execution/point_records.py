@@ -1,4 +1,6 @@
-"""Builds records (`records.py`) that hold a point of a history, as a line of TSV, in place of an observation's quads.
+"""Builds records (`records.py`) that hold a point of a history in place of an observation's quads.
+
+The record's subject is the key and the time, as cells of TSV, and its only "quad" is the value.
 
 The terms are the very columns from which the quads would be joined, so a point has the key that its observation would
 give it. Spark does not compute the columns that only the quads need.
@@ -9,15 +11,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyspark.sql import Column
 from pyspark.sql import functions as F
 
-from triplewire.clients.historic.point_mapping import SENSOR_PREDICATE, TIME_PREDICATE, VALUE_PREDICATE, PointMapping
+from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PREDICATE, PointMapping
+from triplewire.clients.historic.sources.table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
-from .records import LineFormat, SubjectQuadsColumns, parse_epoch_micros
-from .statements import QuadColumns, strip_iri_brackets
+from .records import (
+    QUADS_COLUMN,
+    SUBJECT_COLUMN,
+    SubjectQuadsColumns,
+)
+from .statements import QuadColumns, build_report_columns
 
-_NUMBER_PATTERN: Final = '\t"([-+.0-9Ee]+)"'
+ROW_ORDER_COLUMNS: Final = (FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
+"""The further columns of a point's record, which sort in the order of the source's rows under any partitioning."""
 
 
 def build_point_record(mapping: PointMapping, quads: Sequence[QuadColumns]) -> SubjectQuadsColumns | None:
@@ -25,31 +32,14 @@ def build_point_record(mapping: PointMapping, quads: Sequence[QuadColumns]) -> S
     quads_by_predicate = {(quad.terms[1].constant_term or "").strip("<>"): quad for quad in quads}
     if VALUE_PREDICATE not in quads_by_predicate:
         return None
-    objects = {predicate: quad.terms[2].term for predicate, quad in quads_by_predicate.items()}
-    key = [objects[predicate] for predicate in mapping.key_predicates]
-    time = F.substring_index(F.substring_index(objects[TIME_PREDICATE], '"', 2), '"', -1)
-    cells = [*key, time, objects[VALUE_PREDICATE]]
+    objects = {predicate: quad.terms[2] for predicate, quad in quads_by_predicate.items()}
+    cells = [*(objects[predicate].term for predicate in mapping.key_predicates), objects[TIME_PREDICATE].read_text()]
     value_quad = quads_by_predicate[VALUE_PREDICATE]
     has_point = F.lit(True) if value_quad.emit_condition is None else value_quad.emit_condition
-    for term in (*(term.term for term in value_quad.terms), *key, objects[TIME_PREDICATE]):
+    for term in (*(term.term for term in value_quad.terms), *cells):
         has_point &= term.isNotNull()
-    return SubjectQuadsColumns(
-        subject=F.concat_ws(" ", *map(strip_iri_brackets, key), time),
-        quads=F.concat_ws("\t", *cells),
-        quad_count=F.lit(1),
-        is_sosa_observation=F.lit(True),
-        sensor_iri=strip_iri_brackets(objects[SENSOR_PREDICATE]),
-        observation_time_us=parse_epoch_micros(time),
-    ).when(has_point)
-
-
-def describe_point_lines(mapping: PointMapping) -> LineFormat:
-    """Return the format of the lines that `build_point_record` makes."""
-
-    def read_property(text: Column) -> Column:
-        if "property" not in mapping.key_variables:
-            return F.lit("")
-        cell = F.substring_index(F.substring_index(text, "\t", mapping.key_variables.index("property") + 1), "\t", -1)
-        return strip_iri_brackets(cell)
-
-    return LineFormat(lambda _: F.lit(""), read_property, _NUMBER_PATTERN, is_splittable=False)
+    columns = {
+        SUBJECT_COLUMN: F.when(has_point, F.concat_ws("\t", *cells)),
+        QUADS_COLUMN: objects[VALUE_PREDICATE].term,
+    }
+    return SubjectQuadsColumns(columns | build_report_columns(quads))

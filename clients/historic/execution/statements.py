@@ -14,17 +14,30 @@ from typing import Final
 from pyspark.sql import Column
 from pyspark.sql import functions as F
 
-from .records import (
+from triplewire.clients.historic.lexical import (
     RDF_TYPE,
     SOSA_MADE_BY_SENSOR,
     SOSA_OBSERVATION,
+    SOSA_OBSERVED_PROPERTY,
     SOSA_RESULT_TIME,
+    SOSA_SIMPLE_RESULT,
+)
+
+from .records import (
+    IS_OBSERVATION_COLUMN,
+    MAXIMUM_COLUMN,
+    MINIMUM_COLUMN,
+    OBSERVATION_TIME_COLUMN,
+    PROPERTY_IRI_COLUMN,
+    QUAD_COUNT_COLUMN,
+    QUADS_COLUMN,
+    REPEATED_QUAD_COUNT_COLUMN,
+    SENSOR_IRI_COLUMN,
+    SUBJECT_COLUMN,
     SubjectQuadsColumns,
-    parse_epoch_micros,
-    record_from_nquads_line,
 )
 from .term_maps import RdfTermColumn
-from .texts import NQUADS_LINES_SELECT_STEP, IntermediateSparkColumns
+from .texts import NQUADS_LINES_SELECT_STEP, SORTED_LINES_SELECT_STEP, IntermediateSparkColumns
 
 _LINE_SEPARATOR: Final = "\n"
 
@@ -105,17 +118,8 @@ def _build_record_from_ordered_quads(
             quad_count = quad_count + line.isNotNull().cast("int")
     if not any(quad.is_emitted_for_every_row for quad in rule_quads):
         subject = F.when(F.coalesce(*lines).isNotNull(), subject)
-    is_observation = _extract_object_of_predicate(
-        rule_quads, RDF_TYPE, lambda term: F.when(term == SOSA_OBSERVATION, F.lit(True))
-    )
-    sensor = _extract_object_of_predicate(rule_quads, SOSA_MADE_BY_SENSOR, strip_iri_brackets)
     return SubjectQuadsColumns(
-        subject,
-        quads,
-        quad_count=quad_count,
-        is_sosa_observation=is_observation,
-        sensor_iri=sensor,
-        observation_time_us=_extract_object_of_predicate(rule_quads, SOSA_RESULT_TIME, _literal_to_epoch_micros),
+        {SUBJECT_COLUMN: subject, QUADS_COLUMN: quads, QUAD_COUNT_COLUMN: quad_count} | build_report_columns(rule_quads)
     )
 
 
@@ -126,44 +130,55 @@ def _build_record_by_sorting_quads(
     single_lines = [quad.build_nquads_line() for quad in rule_quads if not _has_array_term(quad.terms)]
     arrays = [F.array(*single_lines)] if single_lines else []
     arrays += [F.coalesce(quad.build_nquads_line(), empty_array) for quad in rule_quads if _has_array_term(quad.terms)]
-    sorted_lines = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
-    lines = steps.store(NQUADS_LINES_SELECT_STEP, key, sorted_lines)
-    line_records = F.transform(lines, lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0))))
+    all_lines = steps.store(NQUADS_LINES_SELECT_STEP, key, F.array_compact(F.concat(*arrays)))
+    lines = steps.store(SORTED_LINES_SELECT_STEP, key, F.sort_array(F.array_distinct(all_lines)))
     return SubjectQuadsColumns(
-        subject=F.when(F.size(lines) > 0, subject),
-        quads=F.array_join(lines, _LINE_SEPARATOR),
-        quad_count=F.size(lines),
-        is_sosa_observation=F.array_max(line_records.getField("typed")),
-        sensor_iri=F.array_max(line_records.getField("sensor")),
-        observation_time_us=F.array_max(line_records.getField("time")),
+        {
+            SUBJECT_COLUMN: F.when(F.size(lines) > 0, subject),
+            QUADS_COLUMN: F.array_join(lines, _LINE_SEPARATOR),
+            QUAD_COUNT_COLUMN: F.size(lines),
+            REPEATED_QUAD_COUNT_COLUMN: F.size(all_lines) - F.size(lines),
+        }
+        | build_report_columns(rule_quads)
     )
 
 
-def _extract_object_of_predicate(
-    quads: Sequence[QuadColumns], predicate: str, convert: Callable[[Column], Column]
+def build_report_columns(quads: Sequence[QuadColumns]) -> dict[str, Column]:
+    """Return the columns of a record that the report reads, from the terms of a subject's quads."""
+    columns = {}
+    for name, predicate, convert in (
+        (IS_OBSERVATION_COLUMN, RDF_TYPE, lambda term: F.when(term.term == SOSA_OBSERVATION, F.lit(True))),
+        (SENSOR_IRI_COLUMN, SOSA_MADE_BY_SENSOR, RdfTermColumn.read_iri),
+        (PROPERTY_IRI_COLUMN, SOSA_OBSERVED_PROPERTY, RdfTermColumn.read_iri),
+        (OBSERVATION_TIME_COLUMN, SOSA_RESULT_TIME, RdfTermColumn.read_time_us),
+        (MINIMUM_COLUMN, SOSA_SIMPLE_RESULT, RdfTermColumn.read_number),
+        (MAXIMUM_COLUMN, SOSA_SIMPLE_RESULT, RdfTermColumn.read_number),
+    ):
+        choose = F.array_min if name == MINIMUM_COLUMN else F.array_max
+        values = [
+            _convert_object(quad, predicate, convert, choose)
+            for quad in quads
+            if quad.terms[1].constant_term in {None, predicate}
+        ]
+        if values:
+            columns[name] = values[0] if len(values) == 1 else choose(F.array(*values))
+    return columns
+
+
+def _convert_object(
+    quad: QuadColumns, predicate: str, convert: Callable[[RdfTermColumn], Column], choose: Callable[[Column], Column]
 ) -> Column:
-    """Apply `convert` to the objects of `predicate` and return the greatest result, or null if there is none."""
-    columns = []
-    for quad in quads:
-        predicate_term, object_term = quad.terms[1:3]
-        if predicate_term.constant_term not in {None, predicate}:
-            continue
-        column = convert(object_term.term)
-        if predicate_term.constant_term is None:
-            column = F.when(predicate_term.term == predicate, column)
-        columns.append(column if quad.emit_condition is None else F.when(quad.emit_condition, column))
-    if not columns:
-        return F.lit(None)
-    return F.greatest(*columns) if len(columns) > 1 else columns[0]
-
-
-def strip_iri_brackets(term: Column) -> Column:
-    """Return the IRI of a term in N-Quads syntax, or null if the term is a literal."""
-    return F.when(term.startswith("<"), F.substring(term, F.lit(2), F.length(term) - 2))
-
-
-def _literal_to_epoch_micros(term: Column) -> Column:
-    return F.when(term.startswith('"'), parse_epoch_micros(F.substring_index(F.substring_index(term, '"', 2), '"', -1)))
+    """Convert the object of a quad that has `predicate`, and else return null. `choose` picks one of several."""
+    predicates, objects = quad.terms[1:3]
+    if objects.is_array:
+        value = choose(F.transform(objects.term, lambda term: convert(RdfTermColumn(term))))
+    else:
+        value = convert(objects)
+    if predicates.is_array:
+        value = F.when(F.array_contains(predicates.term, predicate), value)
+    elif predicates.constant_term is None:
+        value = F.when(predicates.term == predicate, value)
+    return value if quad.emit_condition is None else F.when(quad.emit_condition, value)
 
 
 def _merge_adjacent_constant_terms(terms: Sequence[RdfTermColumn]) -> list[str | Column]:

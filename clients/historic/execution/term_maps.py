@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import quote
 
@@ -31,10 +31,12 @@ from triplewire.clients.historic.plan import (
     StringTemplate,
     TermMap,
     TermType,
+    TimeFormat,
     list_field_references,
 )
 
 from .cells import RowRejectionCondition, any_true
+from .records import parse_epoch_micros, parse_numeric_result
 from .terms import (
     escape_constant_literal,
     escape_literal,
@@ -44,7 +46,8 @@ from .terms import (
     prefix_guarantees_valid_iri,
     prepend_base_iri,
 )
-from .texts import RDF_TERM_SELECT_STEP, StringColumnBuilder
+from .texts import LAST_WHOLE_ROW_SELECT_STEP, RDF_TERM_SELECT_STEP, StringColumnBuilder
+from .unpivot import UnpivotedField
 
 _IRI_REGEX = re.compile(IRI_PATTERN)
 _LANGUAGE_TAG_REGEX = re.compile(LANGUAGE_TAG_PATTERN)
@@ -61,12 +64,38 @@ class RdfTermColumn:
         rejection_conditions: Conditions under which the term rejects its row.
         is_array: Whether a row can have several terms.
         constant_term: The term, if it is the same in every row.
+        iri: The IRI without angle brackets, if that need not be cut out of the term.
+        text: The text between the quotes, if that need not be cut out of the term.
+        time_us: The text as microseconds since 1970, if that is computed before the row is unpivoted.
     """
 
     term: Column
     rejection_conditions: tuple[RowRejectionCondition, ...] = ()
     is_array: bool = False
     constant_term: str | None = None
+    iri: Column | None = None
+    text: Column | None = None
+    time_us: Column | None = None
+
+    def read_iri(self) -> Column:
+        """Return the IRI of a single term, or null if the term is a literal."""
+        if self.iri is not None:
+            return self.iri
+        return F.when(self.term.startswith("<"), F.substring(self.term, F.lit(2), F.length(self.term) - 2))
+
+    def read_text(self) -> Column:
+        """Return the text of a single literal up to its first quote, or null if the term is an IRI."""
+        if self.text is not None:
+            return self.text
+        return F.when(self.term.startswith('"'), F.substring_index(F.substring_index(self.term, '"', 2), '"', -1))
+
+    def read_number(self) -> Column:
+        """Return a single literal as a double, or null if the term is no number."""
+        return parse_numeric_result(self.read_text())
+
+    def read_time_us(self) -> Column:
+        """Return a single literal as microseconds since 1970, or null if the term is no time."""
+        return parse_epoch_micros(self.read_text()) if self.time_us is None else self.time_us
 
 
 @dataclass(frozen=True)
@@ -87,10 +116,16 @@ class RdfTermColumnBuilder:
             if constant is not None:
                 return RdfTermColumn(F.lit(constant), constant_term=constant)
             single = self.build_single_valued_term(term)
-            return RdfTermColumn(
-                self.text_builder.intermediate_columns.store(RDF_TERM_SELECT_STEP, ("term", term), single.term),
-                single.rejection_conditions,
+            steps = self.text_builder.intermediate_columns
+            single = replace(single, term=steps.store(RDF_TERM_SELECT_STEP, ("term", term), single.term))
+            is_time_of_row = isinstance(term.value_format, TimeFormat) and not isinstance(
+                term.expression, UnpivotedField
             )
+            if is_time_of_row and single.text is not None:
+                return replace(
+                    single, time_us=steps.store(LAST_WHOLE_ROW_SELECT_STEP, ("time", term), single.read_time_us())
+                )
+            return single
         # One lambda computes the terms, and one more computes each rejection reason. Wildcards are rare, so this is
         # cheap enough.
         terms = self.map_wildcard_combinations(
@@ -139,7 +174,9 @@ class RdfTermColumnBuilder:
     def _build_iri(self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap) -> RdfTermColumn:
         value = self.text_builder.build(expression, encoding, term if expression is term.expression else None)
         if encoding is not PercentEncoding.NONE and prefix_guarantees_valid_iri(value.constant_prefix):
-            return RdfTermColumn(F.concat(F.lit("<"), value.text, F.lit(">")), value.rejection_conditions)
+            return RdfTermColumn(
+                F.concat(F.lit("<"), value.text, F.lit(">")), value.rejection_conditions, iri=value.text
+            )
         iri = prepend_base_iri(value.text, term.base_iri or self.base_iri)
         flag = (RowRejectionReason.BAD_IRI, F.coalesce(is_invalid_iri(iri), F.lit(False)))
         return RdfTermColumn(F.concat(F.lit("<"), iri, F.lit(">")), (*value.rejection_conditions, flag))
@@ -172,7 +209,9 @@ class RdfTermColumnBuilder:
         if isinstance(datatype, str | None):
             is_plain = datatype in {None, f"{XSD}string"}
             return RdfTermColumn(
-                quoted if is_plain else F.concat(quoted, F.lit(f"^^<{datatype}>")), value.rejection_conditions
+                quoted if is_plain else F.concat(quoted, F.lit(f"^^<{datatype}>")),
+                value.rejection_conditions,
+                text=value.text if needs_no_escaping else None,
             )
         suffix = F.coalesce(F.concat(F.lit("^^<"), datatype, F.lit(">")), F.lit(""))
         return RdfTermColumn(F.concat(quoted, suffix), value.rejection_conditions)

@@ -47,12 +47,14 @@ from .unpivot import POSITION_COLUMN, UnpivotedField, UnpivotedText
 LEXICAL_FORM_SELECT_STEP: Final = 5
 # A value that is joined from several columns takes six more steps after those.
 CONCATENATED_VALUE_STEP_OFFSET: Final = 6
-PERCENT_ENCODING_SELECT_STEP: Final = 12
+# This step percent-encodes the parts of templates, and converts times to numbers.
+LAST_WHOLE_ROW_SELECT_STEP: Final = 12
 # The rows are repeated before this step if columns are unpivoted. An unpivoted value then takes its six steps.
 UNPIVOT_SELECT_STEP: Final = 13
 RDF_TERM_SELECT_STEP: Final = 19
 ROW_VALIDITY_SELECT_STEP: Final = 20
 NQUADS_LINES_SELECT_STEP: Final = 21
+SORTED_LINES_SELECT_STEP: Final = 22
 _MAX_VALUE_CHARS_IN_MESSAGE: Final = 60
 CachedT = TypeVar("CachedT")
 
@@ -66,7 +68,7 @@ class IntermediateSparkColumns:
     def __init__(self) -> None:
         self.positions_per_row = 1  # See `unpivot.py`.
         self._columns_by_select_step: list[dict[Hashable, tuple[str, Column]]] = [
-            {} for _ in range(NQUADS_LINES_SELECT_STEP + 1)
+            {} for _ in range(SORTED_LINES_SELECT_STEP + 1)
         ]
 
     def store(self, step: int, key: Hashable, column: Column) -> Column:
@@ -212,15 +214,18 @@ class StringColumnBuilder:
         value_format = part.value_format if isinstance(part, SourceFieldReference) else None
         if encoding is PercentEncoding.NONE or isinstance(value_format, NumberFormat):
             return text  # The canonical form of a number needs no encoding.
-        if isinstance(value_format, TimeFormat):
-            # The colon is the only character of a timestamp that needs encoding.
-            return F.replace(text, F.lit(":"), F.lit("%3A"))
-        if list_field_references(part)[0] in self.bound_wildcard_values:
+
+        def encode() -> Column:
+            if isinstance(value_format, TimeFormat):
+                # The colon is the only character of a timestamp that needs encoding.
+                return F.replace(text, F.lit(":"), F.lit("%3A"))
             return percent_encode(text, encoding)
+
+        if list_field_references(part)[0] in self.bound_wildcard_values:
+            return encode()
         key = ("encoded", part, encoding)
         return self.get_or_build(
-            key,
-            lambda: self.intermediate_columns.store(PERCENT_ENCODING_SELECT_STEP, key, percent_encode(text, encoding)),
+            key, lambda: self.intermediate_columns.store(LAST_WHOLE_ROW_SELECT_STEP, key, encode())
         )
 
     def _build_lookup_table_column(self, lookup: LookupTableExpression) -> LexicalFormColumns:

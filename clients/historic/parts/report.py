@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from datetime import date
 from itertools import pairwise
 from statistics import median_low
@@ -13,7 +13,10 @@ from typing import Any, Final, Self
 
 from triplewire.clients.historic.conflicts import ValueConflicts
 from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.part_files import POINTS_FORMAT, PartFileManifestEntry
 
+MAX_REPORTED_SENSORS: Final = 1000
+MAX_REPORTED_PROPERTIES: Final = 1000
 _MAX_LISTED_SENSORS: Final = 20
 _MAX_LISTED_PROPERTIES: Final = 50
 _MAX_REPORTED_JUMPS: Final = 5
@@ -71,9 +74,9 @@ class MappingReport:
     Attributes:
         rejected: Number of rejected rows.
         reasons: Number of rows for each rejection reason. A row can have several reasons.
-        duplicates: Number of quads that were produced more than once.
+        duplicates: Number of quads that were produced again, or of points that a later row replaced.
         observations: Number of subjects of type sosa:Observation.
-        sensors: The sensors with the most observations, at most `parts.MAX_REPORTED_SENSORS`.
+        sensors: The sensors with the most observations, at most `MAX_REPORTED_SENSORS`.
         sensor_count: Number of all sensors.
         notes: Assumptions that the run made and that may be wrong.
         examples: One rejected row for each reason.
@@ -110,6 +113,12 @@ class MappingReport:
     unused_columns: tuple[str, ...] = ()
     conflicts: ValueConflicts | None = None
     points: int | None = None
+
+    def with_parts(self, parts: Sequence[PartFileManifestEntry], part_format: str) -> MappingReport:
+        """Return a copy with the size of the output."""
+        report = replace(self, parts=len(parts), bytes=sum(part.bytes for part in parts))
+        lines = sum(part.lines for part in parts)
+        return replace(report, points=lines) if part_format == POINTS_FORMAT else replace(report, quads=lines)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the report as a dictionary that can be serialized as JSON."""
@@ -148,7 +157,10 @@ class MappingReport:
         lines += self._format_checks()
         lines += [f"note           {note}" for note in self.notes]
         if self.conflicts is not None:
-            lines += ["", f"WARNING: {self.conflicts.describe(self.unused_columns)}", ""]
+            outcome = (
+                "The dataset gets all values." if self.points is None else "The history gets the value of the last row."
+            )
+            lines += ["", f"WARNING: {self.conflicts.describe(self.unused_columns)}", outcome, ""]
         return "\n".join(lines)
 
     def _format_checks(self) -> list[str]:
@@ -207,6 +219,21 @@ class RejectedRowLimit:
         if self.max_count is not None and rejected > self.max_count:
             return False
         return self.max_fraction is None or rejected <= self.max_fraction * rows
+
+    def check(self, report: MappingReport) -> None:
+        """Raise `TooManyRejectedRows` if the rejected rows of a run exceed the limit."""
+        if not self.allows(report.rejected, report.rows):
+            raise TooManyRejectedRows(
+                f"{report.rejected} of {report.rows} rows were rejected, over the limit of {self}",
+                MappingReport(
+                    rows=report.rows,
+                    rejected=report.rejected,
+                    reasons=report.reasons,
+                    quarantine=report.quarantine,
+                    notes=report.notes,
+                    examples=report.examples,
+                ),
+            )
 
     def __str__(self) -> str:
         if self.max_count is not None:

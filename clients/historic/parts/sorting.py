@@ -1,4 +1,4 @@
-"""Sorts records into parts of similar size, and merges the records of each subject into sorted, distinct quads.
+"""Sorts records into parts of similar size, with one merged record for each subject.
 
 A sample determines the boundaries between the parts. Each boundary is a subject, so all records of a subject
 land in one partition, where they are adjacent after sorting.
@@ -9,6 +9,7 @@ are needed, nor which subjects are too large to merge in memory.
 
 from __future__ import annotations
 
+import itertools
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,20 +20,17 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.records import (
-    IS_OBSERVATION_COLUMN,
     NQUADS_LINE_COLUMN,
-    NQUADS_LINES,
-    OBSERVATION_TIME_COLUMN,
-    QUAD_COUNT_COLUMN,
     QUADS_COLUMN,
-    SENSOR_IRI_COLUMN,
+    REPEATED_QUAD_COUNT_COLUMN,
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
-    LineFormat,
+    SubjectQuadsColumns,
     record_from_nquads_line,
 )
 
-DEFAULT_PART_FILE_BYTES: Final = 64 << 20
+from .merging import QUAD_MERGER, RecordMerger
+
 MAX_PART_FILES: Final = 4096
 _MAX_SAMPLED_RECORDS: Final = 200_000
 # The fraction of a source that is sampled, and the bounds on the sample's size.
@@ -46,15 +44,8 @@ _MIN_BYTES_WORTH_SAMPLING: Final = 8 << 20
 # A subject with this many distinct records in the sample may be too large to merge in memory.
 _OVERSIZED_SUBJECT_MIN_RECORDS: Final = 30
 REJECTED_ROWS_OUTPUT_KIND: Final = "rejected"
-SUBJECT_STATISTICS_OUTPUT_KIND: Final = "statistics"
-"""The kind of output that has one row of statistics for each subject (see `parse_subject_statistics`)."""
-SUMMED_STATISTICS_COLUMNS: Final = ("lines", "bytes", "again", SOURCE_ROW_COUNT_COLUMN)
-"""The subject statistics that are aggregated by summing."""
-CONFLICTING_SUBJECT_COLUMN: Final = "conflict"
-"""Column with the subject if several rows give it different results, and null otherwise."""
-_PARTITION_NUMBER_COLUMN: Final = "bucket"
+_PARTITION_KEY_COLUMN: Final = "bucket"
 _LINE_SEPARATOR: Final = "\n"
-_FIELD_SEPARATOR: Final = "\t"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +77,7 @@ def choose_sample_fraction(size: int) -> float:
 
 
 def choose_partitioning_from_sample(
-    sample: PartitioningSample | None, part_bytes: int, cores: int
+    sample: PartitioningSample | None, part_bytes: int, cores: int, merger: RecordMerger = QUAD_MERGER
 ) -> SubjectRangePartitioning:
     """Choose the subjects at which to split the sorted quads into files of about `part_bytes` each.
 
@@ -94,7 +85,7 @@ def choose_partitioning_from_sample(
     """
     if sample is None:
         return SubjectRangePartitioning()
-    size = F.octet_length(QUADS_COLUMN) + 1
+    size = merger.measure_record()
     sizes = sample.dataframe.select(SUBJECT_COLUMN, size.alias("size"), F.xxhash64(QUADS_COLUMN).alias("hash"))
     subjects = []
     sampled_bytes = 0
@@ -112,7 +103,8 @@ def choose_partitioning_from_sample(
         subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS
     )
     return SubjectRangePartitioning(
-        _choose_partition_boundaries(sorted(subjects), min(part_count, MAX_PART_FILES)), large_subjects
+        _choose_partition_boundaries(sorted(subjects), min(part_count, MAX_PART_FILES)),
+        large_subjects if merger.keeps_all_lines else (),
     )
 
 
@@ -139,74 +131,45 @@ def _choose_partition_boundaries(subjects: list[str], count: int) -> list[str]:
     return [subject for subject in quantiles if subject > subjects[0]]
 
 
-def sort_and_deduplicate_quads(
-    records: DataFrame, partitioning: SubjectRangePartitioning, line_format: LineFormat = NQUADS_LINES
+def sort_and_merge_records(
+    records: DataFrame, partitioning: SubjectRangePartitioning, merger: RecordMerger
 ) -> DataFrame:
-    """Sort and deduplicate the quads, and return the lines to write (`value`) with their output `kind`.
-
-    The kinds are quads, rejected rows and subject statistics. Within each part, the quads are in byte order.
-    """
+    """Return the merged records in byte order, with one partition for each part, and a last one for rejected rows."""
     records, extra_keys = _split_oversized_subjects(records, partitioning)
-    rejected_bucket = F.when(F.col(SUBJECT_COLUMN).startswith("{"), len(partitioning.boundary_subjects) + 1)
-    bucketed = records.withColumn(
-        _PARTITION_NUMBER_COLUMN,
-        rejected_bucket.otherwise(find_subject_partition_number(F.col(SUBJECT_COLUMN), partitioning.boundary_subjects)),
-    )
-    keys = [_PARTITION_NUMBER_COLUMN, SUBJECT_COLUMN, *extra_keys]
-    grouped = (
-        bucketed.repartitionById(len(partitioning.boundary_subjects) + 2, F.col(_PARTITION_NUMBER_COLUMN))
-        .groupBy(*keys)
-        .agg(
-            F.collect_set(QUADS_COLUMN).alias("each"),
-            F.sum(QUAD_COUNT_COLUMN).alias("total"),
-            F.sum(SOURCE_ROW_COUNT_COLUMN).alias(SOURCE_ROW_COUNT_COLUMN),
-            F.count("*").alias("times"),
-            F.max(IS_OBSERVATION_COLUMN).alias(IS_OBSERVATION_COLUMN),
-            F.max(SENSOR_IRI_COLUMN).alias(SENSOR_IRI_COLUMN),
-            F.max(OBSERVATION_TIME_COLUMN).alias(OBSERVATION_TIME_COLUMN),
-        )
-        # The aggregation already produces this order, so this sort is free.
-        .sortWithinPartitions(*keys)
-    )
-    merged = _merge_distinct_quads(grouped, extra_keys, line_format)
     subject = F.col(SUBJECT_COLUMN)
-    quads = F.struct(F.col("text").alias("value"), F.lit(QUADS_COLUMN).alias("kind"))
-    statistics = F.struct(
-        _format_subject_statistics(extra_keys, line_format).alias("value"),
-        F.lit(SUBJECT_STATISTICS_OUTPUT_KIND).alias("kind"),
+    partition_count = len(partitioning.boundary_subjects) + 2
+    number = F.when(subject.startswith("{"), partition_count - 1).otherwise(
+        find_subject_partition_number(subject, partitioning.boundary_subjects)
     )
-    rejected = F.struct(subject.alias("value"), F.lit(REJECTED_ROWS_OUTPUT_KIND).alias("kind"))
-    is_rejected = subject.startswith("{")
-    # Rows without quads contribute only to the row count.
-    rows = F.when(is_rejected, F.array(rejected)).when(subject.isNull(), F.array(statistics))
-    return merged.select(F.inline(rows.otherwise(F.array(quads, statistics))))
+    partition_keys = F.from_json(F.lit(str(find_partition_keys(partition_count))), "array<int>")
+    keyed = records.withColumn(_PARTITION_KEY_COLUMN, F.get(partition_keys, number))
+    keys = [_PARTITION_KEY_COLUMN, SUBJECT_COLUMN, *extra_keys]
+    merged = merger.merge(keyed.repartition(partition_count, _PARTITION_KEY_COLUMN).groupBy(*keys))
+    # The aggregation already produces this order, so this sort is free.
+    return merged.sortWithinPartitions(*keys)
 
 
-def parse_subject_statistics(texts: DataFrame) -> DataFrame:
-    """Parse the tab-separated counts that `sort_and_deduplicate_quads` wrote for each RDF subject into columns.
+def find_partition_keys(partition_count: int) -> list[int]:
+    """Return for each partition an integer that `repartition` sends there. Spark 4.0 has no `repartitionById`."""
+    key_by_partition: dict[int, int] = {}
+    for key in itertools.count():
+        key_by_partition.setdefault(_hash_like_spark(key) % partition_count, key)
+        if len(key_by_partition) == partition_count:
+            break
+    return [key_by_partition[number] for number in range(partition_count)]
 
-    Each row has a subject's `file`, its `lines` and `bytes` there, its duplicate quads (`again`), its source
-    `rows`, and `typed`, `sensor`, `time`, `property`, and the `minimum` and `maximum` of its numeric results. The
-    subject itself is included only if it has several statistics rows.
-    """
-    # In a single select, Spark's interpreter would split the line again for each field.
-    split_lines = texts.select(
-        F.col("_metadata.file_path").alias("file"), F.split("value", _FIELD_SEPARATOR).alias("fields")
-    )
-    fields = F.col("fields")
-    results = F.split(fields[10], " ").try_cast("array<double>")
-    return split_lines.select(
-        "file",
-        *[fields[number].cast("bigint").alias(name) for number, name in enumerate(SUMMED_STATISTICS_COLUMNS)],
-        F.timestamp_micros(F.nullif(fields[4], F.lit("")).cast("bigint")).alias(OBSERVATION_TIME_COLUMN),
-        (fields[5] == "1").alias(IS_OBSERVATION_COLUMN),
-        F.nullif(fields[6], F.lit("")).alias(SENSOR_IRI_COLUMN),
-        F.nullif(fields[7], F.lit("")).alias(SUBJECT_COLUMN),
-        F.nullif(fields[8], F.lit("")).alias(CONFLICTING_SUBJECT_COLUMN),
-        F.nullif(fields[9], F.lit("")).alias("property"),
-        F.array_min(results).alias("minimum"),
-        F.array_max(results).alias("maximum"),
-    )
+
+def _hash_like_spark(number: int) -> int:
+    """Return the signed MurmurHash3 of a 32-bit integer, with the seed 42. Bucketed tables rely on it too."""
+    mask = 0xFFFFFFFF
+
+    def rotate(value: int, bits: int) -> int:
+        return (value << bits | (value & mask) >> (32 - bits)) & mask
+
+    state = (rotate(42 ^ rotate(number * 0xCC9E2D51, 15) * 0x1B873593, 13) * 5 + 0xE6546B64) & mask ^ 4
+    for shift, factor in ((16, 0x85EBCA6B), (13, 0xC2B2AE35), (16, 1)):
+        state = (state ^ state >> shift) * factor & mask
+    return int.from_bytes(state.to_bytes(4), signed=True)
 
 
 def _split_oversized_subjects(
@@ -222,57 +185,12 @@ def _split_oversized_subjects(
 
     def line_to_record(line: Column, number: Column) -> Column:
         rows = F.when(number == 0, F.col(SOURCE_ROW_COUNT_COLUMN)).otherwise(0)
-        return F.struct(*record_from_nquads_line(line).to_named_columns(rows), line.alias(NQUADS_LINE_COLUMN))
+        repeated = {REPEATED_QUAD_COUNT_COLUMN: F.when(number == 0, F.col(REPEATED_QUAD_COUNT_COLUMN))}
+        record = SubjectQuadsColumns({**record_from_nquads_line(line).columns, **repeated})
+        return F.struct(*record.to_named_columns(rows), line.alias(NQUADS_LINE_COLUMN))
 
     unsplit = F.array(F.struct(*records.columns, F.lit("").alias(NQUADS_LINE_COLUMN)))
     split_records = F.when(is_large, F.transform(F.split(QUADS_COLUMN, _LINE_SEPARATOR), line_to_record)).otherwise(
         unsplit
     )
     return records.select(F.inline(split_records)), [NQUADS_LINE_COLUMN]
-
-
-def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str], line_format: LineFormat) -> DataFrame:
-    """Merge each subject's distinct quads into one sorted `text`, and count its `lines`.
-
-    Sorting is skipped if all source rows gave the subject the same quads.
-    """
-    are_records_equal = F.size("each") <= 1
-    all_lines = F.flatten(F.transform("each", lambda quads: F.split(quads, _LINE_SEPARATOR)))
-    with_sorted = grouped.withColumn("sorted", F.when(~are_records_equal, F.sort_array(F.array_distinct(all_lines))))
-    text = F.when(are_records_equal, F.get("each", F.lit(0))).otherwise(F.array_join("sorted", _LINE_SEPARATOR))
-    lines = F.when(are_records_equal, F.expr("total div times")).otherwise(F.size("sorted"))
-    result_prefix = line_format.build_result_prefix(F.col(SUBJECT_COLUMN))
-    conflict = F.when(
-        F.size(F.filter("sorted", lambda line: line.startswith(result_prefix))) > 1, F.col(SUBJECT_COLUMN)
-    )
-    passed_columns = [
-        SUBJECT_COLUMN,
-        "total",
-        SOURCE_ROW_COUNT_COLUMN,
-        IS_OBSERVATION_COLUMN,
-        SENSOR_IRI_COLUMN,
-        OBSERVATION_TIME_COLUMN,
-        *extra_keys,
-    ]
-    return with_sorted.select(
-        *passed_columns, text.alias("text"), lines.alias("lines"), conflict.alias(CONFLICTING_SUBJECT_COLUMN)
-    )
-
-
-def _format_subject_statistics(extra_keys: list[str], line_format: LineFormat) -> Column:
-    subject = F.col(SUBJECT_COLUMN)
-    fields = [
-        F.when(subject.isNull(), 0).otherwise(F.col("lines")),
-        F.when(subject.isNull(), 0).otherwise(F.octet_length("text") + 1),
-        F.when(subject.isNull(), 0).otherwise(F.col("total") - F.col("lines")),
-        F.col(SOURCE_ROW_COUNT_COLUMN),
-        F.col(OBSERVATION_TIME_COLUMN),
-        F.col(IS_OBSERVATION_COLUMN).cast("int"),
-        F.col(SENSOR_IRI_COLUMN),
-        # A large subject has one statistics row for each line, and its name is needed to merge them.
-        F.when(F.col(NQUADS_LINE_COLUMN) != "", subject) if extra_keys else F.lit(""),
-        F.col(CONFLICTING_SUBJECT_COLUMN),
-        line_format.read_property(F.col("text")),
-        F.array_join(F.regexp_extract_all("text", F.lit(line_format.number_pattern), 1), " "),
-    ]
-    return F.concat_ws(_FIELD_SEPARATOR, *[F.coalesce(column.cast("string"), F.lit("")) for column in fields])

@@ -38,6 +38,7 @@ from triplewire.clients.historic.plan import (
     TimeFormat,
     ValueFormat,
     describe_expected_format,
+    list_field_references,
 )
 from triplewire.clients.historic.sources.missing import build_missing_value_pattern, parse_finite_number
 
@@ -166,8 +167,8 @@ class RowEvaluator:
         if rule.graph is not None:
             parts.append(self._build_terms(rule.graph))
         if rule.rejects_row_on_null_term and not all(parts) and len(self.rejections) == rejection_count:
-            expression = rule.object.expression
-            name = expression.name if isinstance(expression, SourceFieldReference) and not parts[2] else ""
+            fields = [] if parts[2] or rule.join else list_field_references(rule.object.expression)
+            name = " or ".join(field.name for field in fields)
             self.rejections.append((RowRejectionReason.MISSING_VALUE, name and f"{name}: there is no value"))
         return itertools.product(*parts)
 

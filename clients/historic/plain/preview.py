@@ -8,41 +8,31 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
 from itertools import islice
 from typing import Final, NamedTuple
 
 from triplewire.clients.historic.conflicts import ValueConflicts, find_separating_columns, select_conflicting_groups
-from triplewire.clients.historic.errors import SparkRequired
-from triplewire.clients.historic.execution.hour_order import (
-    DaylightSavingTransitionRow,
-    describe_ambiguous_rows,
-    find_dst_ambiguous_columns,
-    find_rows_in_second_occurrence,
-    wall_time_occurs_twice,
-)
-from triplewire.clients.historic.lexical import SOSA
+from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.lexical import SOSA, SOSA_SIMPLE_RESULT
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
     ConstantTerm,
     MappingPlan,
     MappingSource,
-    RowRejectionReason,
     list_field_references,
 )
 from triplewire.clients.historic.register import IN_REGISTER, describe_repeated_things
-from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT, find_columns_used_by_mapping
+from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
-from .evaluation import Quad, RowEvaluator, SourceMapper
+from .evaluation import Quad, SourceMapper
+from .mapped_rows import check_rules, map_selected_rows, select_rows
 from .record_fields import flatten_record, format_cell, format_column_name
 from .rows import SourceReader, SourceRow
-from .times import find_zone, read_clock
 
 MAX_CHECKED_VALUES: Final = 200_000
 _MAX_KEPT_QUADS: Final = 1000
 _MAX_ROW_TEXT_CHARS: Final = 80
-_SIMPLE_RESULT: Final = f"<{SOSA}hasSimpleResult>"
 _IN_REGISTER: Final = f"<{IN_REGISTER}>"
 _UNIT: Final = "<http://qudt.org/schema/qudt/unit>"
 # Fractions and short numbers that never recur are readings or row numbers. Long numbers may be Unix times.
@@ -89,7 +79,7 @@ def extract_readings(quads: Iterable[Quad]) -> list[Reading]:
     results = []
     for quad in quads:
         objects[quad[0], quad[1]] = quad[2]
-        if quad[1] == _SIMPLE_RESULT:
+        if quad[1] == SOSA_SIMPLE_RESULT:
             results.append(quad)
 
     def find_object(subject: str, name: str) -> str:
@@ -121,8 +111,7 @@ def preview_files(
         SourceError: A source cannot be read, or does not match the mapping.
         SparkRequired: The mapping has a join, a source other than local CSV, JSON and Parquet, or a rare time format.
     """
-    if not mapping.rules or any(rule.join for rule in mapping.rules):
-        raise SparkRequired("the mapping joins sources" if mapping.rules else "the mapping has no rules")
+    check_rules(mapping)
     preview = ImportPreview()
     with unpack_sources(mapping) as unpacked:
         for source in unpacked.sources:
@@ -136,6 +125,14 @@ def map_all_rows(mapping: MappingPlan) -> ImportPreview:
     return preview_files(mapping, max_values=sys.maxsize, max_quads=sys.maxsize)
 
 
+def add_separating_columns(conflicts: ValueConflicts | None, mapping: MappingPlan) -> ValueConflicts | None:
+    """Compare the rows behind the conflicts of a run, if they are near the start of local files."""
+    with suppress(HistoryError):
+        if conflicts is not None and (first_conflicts := preview_files(mapping).conflicts) is not None:
+            return replace(conflicts, separating_columns=first_conflicts.separating_columns)
+    return conflicts
+
+
 def _add_source(
     preview: ImportPreview, mapping: MappingPlan, source: MappingSource, max_values: int, max_quads: int
 ) -> None:
@@ -147,17 +144,12 @@ def _add_source(
         rows = list(islice(all_rows, max(1, max_values // len(mapper.rules_by_inputs))))
         is_complete = next(all_rows, None) is None
     preview.notes += reader.check_columns()
-    rows = [_apply_nulls(row, source) for row in rows if row.fault or mapper.accepts(row.cells)]
-    second_hour_indexes = _find_rows_in_second_hour(rows, mapping, source, preview.notes)
+    rows = select_rows(rows, mapper, source)
     readings: dict[Reading, None] = {}
     values_by_observation: defaultdict[str, list[tuple[int, Hashable]]] = defaultdict(list)
     lines_by_thing: defaultdict[str, list[int]] = defaultdict(list)
-    for index, row in enumerate(rows):
-        if row.fault is not None:
-            is_bad_csv = row.fault is RowRejectionReason.BAD_LINE and source.format == "csv"
-            preview.rejections.append(_describe_rejection(row, UNCLOSED_QUOTE_HINT if is_bad_csv else row.fault))
-            continue
-        mapped = mapper.map_row(row.cells, is_second_hour=index in second_hour_indexes)
+    results = map_selected_rows(rows, mapping, source, preview.notes, name_file=lambda file: file.name)
+    for index, (row, mapped) in enumerate(results):
         if mapped.reasons:
             cause = "; ".join(mapped.explanations) or ", ".join(sorted(mapped.reasons))
             preview.rejections.append(_describe_rejection(row, cause))
@@ -179,42 +171,8 @@ def _add_source(
     preview.conflicts = preview.conflicts or _find_conflicts(values_by_observation, rows, mapping, source)
 
 
-def _apply_nulls(row: SourceRow, source: MappingSource) -> SourceRow:
-    if source.format not in ("csv", "parquet"):
-        return row
-    return replace(row, cells={name: None if cell in source.nulls else cell for name, cell in row.cells.items()})
-
-
 def _describe_rejection(row: SourceRow, cause: str) -> str:
     return f"{row.file.name}:{row.line}: {cause}: {row.text[:_MAX_ROW_TEXT_CHARS]}"
-
-
-def _find_rows_in_second_hour(
-    rows: Sequence[SourceRow], mapping: MappingPlan, source: MappingSource, notes: list[str]
-) -> set[int]:
-    """Return the indexes of the rows in the second of two equal hours, and add a note if some rows are ambiguous."""
-    mapper = SourceMapper(mapping, source)
-    near_rows = []
-    for time, time_format, series in find_dst_ambiguous_columns(mapping, source.name):
-        for index, row in enumerate(rows):
-            evaluator = RowEvaluator(mapper, row.cells)
-            clock = None if row.fault else read_clock("".join(evaluator.build_texts(time)), time_format)
-            if clock is None or clock.tzinfo is not None:
-                continue
-            local = clock.replace(tzinfo=find_zone(evaluator.apply_row_zone(time_format).zone))
-            with suppress(OverflowError):
-                if any(wall_time_occurs_twice(local + timedelta(hours=hours)) for hours in (-1, 0, 1)):
-                    wall_time_us = (clock - datetime(1970, 1, 1)) // timedelta(microseconds=1)  # noqa: DTZ001 - no zone
-                    key = repr([evaluator.read_values(reference) for reference in series])
-                    near_rows.append(
-                        DaylightSavingTransitionRow(
-                            str(row.file), 0, index, wall_time_us, wall_time_occurs_twice(local), key
-                        )
-                    )
-    second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(near_rows)
-    if ambiguous_rows:
-        notes.append(describe_ambiguous_rows(ambiguous_rows, rows[ambiguous_rows[0].row_index].file.name))
-    return {row.row_index for row in second_hour_rows}
 
 
 def _find_conflicts(
@@ -229,7 +187,7 @@ def _find_conflicts(
     value_columns = {
         reference.json_path_steps or (reference.name,)
         for rule in mapping.rules
-        if rule.predicate.expression == ConstantTerm(_SIMPLE_RESULT[1:-1])
+        if rule.predicate.expression == ConstantTerm(SOSA_SIMPLE_RESULT[1:-1])
         for reference in list_field_references(rule.object.expression)
     }
     records = [flatten_record(row.cells) | {(FILE_NAME_FIELD,): row.cells.get(FILE_NAME_FIELD)} for row in rows]

@@ -93,6 +93,11 @@ class SourceReader:
         """The files that may add columns to those before them. Only Parquet tells, so otherwise this is the last."""
         return self._parquet_schema.files_with_new_columns or self._files[-1:]
 
+    @property
+    def column_names(self) -> list[str]:
+        """The columns of the files read so far. JSON has none."""
+        return list(dict.fromkeys(chain.from_iterable(self._columns_by_file.values())))
+
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
@@ -101,16 +106,19 @@ class SourceReader:
         Raises:
             SourceError: All files lack a mapped column.
         """
-        columns = dict.fromkeys(chain.from_iterable(self._columns_by_file.values()))
-        absent = sorted(self._expected.names - columns.keys())
+        columns = self.column_names
+        absent = sorted(self._expected.names - set(columns))
         if absent and len(self._columns_by_file) == len(self._files):
             raise SourceError(
                 f"{self._source.name}: there is no column {absent[0]!r}; the columns are {', '.join(columns)[:300]}"
             )
+        files_by_header: dict[tuple[str, ...], list[Path]] = {}
+        for file, names in self._columns_by_file.items():
+            files_by_header.setdefault(names, []).append(file)
         notes = [
-            f"{file}: no column {', '.join(missing)}"
-            for file, names in self._columns_by_file.items()
-            if (missing := sorted(self._expected.names - set(names)))
+            f"{file}{f' and {len(others)} more' if others else ''}: no column {', '.join(missing)}"
+            for names, (file, *others) in files_by_header.items()
+            if (missing := [name for name in (*columns, *absent) if name in self._expected.names and name not in names])
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
         if self._files_with_next_page.issuperset(self._files):
             notes.append(describe_missing_pages(str(self._files[-1])))
@@ -148,7 +156,12 @@ class SourceReader:
         null_cells = dict.fromkeys(self._parquet_schema.column_names)
         for number, (cells, fraction) in enumerate(read_parquet_rows(file, self._parquet_schema), start=1):
             self._read_bytes = earlier_bytes + fraction * size
-            yield SourceRow(file, number, json.dumps(cells, default=str), null_cells | cells | other_cells)
+            yield SourceRow(
+                file,
+                number,
+                _format_json({name: cell for name, cell in cells.items() if cell is not None}),
+                null_cells | cells | other_cells,
+            )
 
     def _decode(self, file: Path, raw: IO[bytes]) -> io.TextIOWrapper[Any]:
         stream: Any = gzip.GzipFile(fileobj=raw) if file.suffix == ".gz" else raw
@@ -206,7 +219,11 @@ class SourceReader:
         size = file.stat().st_size
         for number, value in enumerate(values, start=1):
             self._read_bytes += size / len(values)
-            yield _build_json_row(file, number, json.dumps(value), value)
+            yield _build_json_row(file, number, _format_json(value, sort_keys=True), value)
+
+
+def _format_json(value: Any, *, sort_keys: bool = False) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"), sort_keys=sort_keys, default=str)
 
 
 def _is_path_into(name: str, columns: tuple[str, ...]) -> bool:

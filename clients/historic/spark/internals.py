@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from typing import Any, Final
 
-from pyspark import SparkContext
+from pyspark import SparkConf, SparkContext
 from pyspark.sql import DataFrame, SparkSession
 
 # ruff: noqa: SLF001
@@ -26,6 +26,12 @@ def is_spark_running() -> bool:
 def is_jvm_running() -> bool:
     """Return whether this process already has a JVM, from an earlier session or from spark-submit."""
     return SparkContext._gateway is not None or "PYSPARK_GATEWAY_PORT" in os.environ
+
+
+def read_submitted_settings() -> dict[str, str]:
+    """Return the settings with which the running JVM was started, by spark-submit or an earlier session."""
+    SparkContext._ensure_initialized()
+    return dict(SparkConf().getAll())
 
 
 def has_jvm(spark: SparkSession) -> bool:

@@ -21,7 +21,7 @@ from pyspark.sql import DataFrame, SparkSession
 from triplewire.clients.historic.errors import HistoryError
 
 from .failures import check_master, describe_spark_failure
-from .internals import cache_java_function_lookups, is_jvm_running, is_spark_running
+from .internals import cache_java_function_lookups, is_jvm_running, is_spark_running, read_submitted_settings
 from .java import set_java_home
 
 if TYPE_CHECKING:
@@ -63,15 +63,21 @@ _EXECUTOR_JAVA_OPTIONS_KEY: Final = "spark.executor.extraJavaOptions"
 _JIT_HUGE_METHODS_JVM_OPTION: Final = "-XX:-DontCompileHugeMethods"
 # The default collector keeps pauses short, which a batch job does not need, and is a tenth slower.
 _THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
-# A local job is tuned in three steps. Below the first size, generating code costs more than it saves. Below the second,
-# so does Java's optimizing compiler.
-_MAX_INTERPRETED_BYTES: Final = 512 << 10
-_MAX_QUICK_COMPILER_BYTES: Final = 32 << 20
+# A local job is tuned by its number of values (`input_size.py`). Below the first number, generating code costs more
+# than it saves. Below the second, so does Java's optimizing compiler.
+_MAX_INTERPRETED_VALUES: Final = 15_000
+_MAX_QUICK_COMPILER_VALUES: Final = 250_000
 # Without the optimizing compiler, Java shrinks its code cache to 48 MB. Spark overflows that, and is compiled again and
 # again.
 _QUICK_COMPILER_JVM_OPTIONS: Final = "-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m"
-# Below this size, starting and planning are a large part of the job.
-_MAX_SMALL_JOB_BYTES: Final = 128 << 20
+# By default, the optimizing compiler spends most of its time on Spark's planner. With ten times the thresholds and less
+# inlining, it takes a third of that time, and the tasks are as fast.
+_SELECTIVE_COMPILER_JVM_OPTIONS: Final = (
+    "-XX:Tier4InvocationThreshold=50000 -XX:Tier4MinInvocationThreshold=20000 -XX:Tier4CompileThreshold=150000"
+    " -XX:Tier4BackEdgeThreshold=400000 -XX:MaxInlineLevel=6 -XX:FreqInlineSize=100 -XX:InlineSmallCode=1000"
+)
+# Below this number, starting, planning and compiling are a large part of the job.
+_MAX_SMALL_JOB_VALUES: Final = 10_000_000
 _INTERPRETER_SETTINGS: Final = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
@@ -110,7 +116,7 @@ def spark_session(
     settings: Mapping[str, str] = NO_SETTINGS,
     *,
     is_short: bool = False,
-    input_bytes: float = math.inf,
+    value_count: float = math.inf,
 ) -> SparkSession:
     """Start a Spark session, or return the existing session of this process.
 
@@ -119,8 +125,8 @@ def spark_session(
             spark-submit's is used.
         name: Name of the Spark application.
         settings: Spark settings, which override the defaults. A local driver has 2g of memory by default.
-        is_short: Optimize for a small input on this machine, as `input_bytes=0` does.
-        input_bytes: Size of the input, for which a local session is tuned.
+        is_short: Optimize for a small input on this machine, as `value_count=0` does.
+        value_count: Number of values in the input, for which a local session is tuned.
 
     Raises:
         JavaNotFound: There is no Java 17 or newer. The message explains how to get one.
@@ -130,10 +136,11 @@ def spark_session(
         check_master(master)
     if not is_jvm_running():
         _set_launcher_environment(master)
+    settings = {**_read_site_java_options(), **settings}
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
-    for key, value in build_session_settings(master, settings, is_short=is_short, input_bytes=input_bytes).items():
+    for key, value in build_session_settings(master, settings, is_short=is_short, value_count=value_count).items():
         builder = builder.config(key, value)
     with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
         # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
@@ -151,12 +158,12 @@ def spark_session(
 
 
 def build_session_settings(
-    master: str, settings: Mapping[str, str], *, is_short: bool = False, input_bytes: float = math.inf
+    master: str, settings: Mapping[str, str], *, is_short: bool = False, value_count: float = math.inf
 ) -> dict[str, str]:
     """Merge the defaults, the caller's `settings` and the required settings, in increasing order of priority."""
     is_local = master.startswith("local")
-    is_interpreted = is_local and (is_short or input_bytes < _MAX_INTERPRETED_BYTES)
-    is_small = is_local and (is_short or input_bytes < _MAX_SMALL_JOB_BYTES)
+    is_interpreted = is_local and (is_short or value_count < _MAX_INTERPRETED_VALUES)
+    is_small = is_local and (is_short or value_count < _MAX_SMALL_JOB_VALUES)
     merged = {
         **_DEFAULT_SETTINGS,
         **(_LOCAL_MODE_SETTINGS if is_local else {}),
@@ -170,14 +177,32 @@ def build_session_settings(
         default_collector = _SMALL_JOB_GC_JVM_OPTION if is_interpreted else _THROUGHPUT_GC_JVM_OPTION
         collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
         compiler_options = [_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else [])]
-        if is_short or input_bytes < _MAX_QUICK_COMPILER_BYTES:
+        if is_short or value_count < _MAX_QUICK_COMPILER_VALUES:
             compiler_options.append(_QUICK_COMPILER_JVM_OPTIONS)
+        elif is_small:
+            compiler_options.append(_SELECTIVE_COMPILER_JVM_OPTIONS)
         default_options = " ".join((_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options()))
         merged[_DRIVER_JAVA_OPTIONS_KEY] = f"{default_options} {user_options}".strip()
     merged[_EXECUTOR_JAVA_OPTIONS_KEY] = (
         f"{_JIT_HUGE_METHODS_JVM_OPTION} {merged.get(_EXECUTOR_JAVA_OPTIONS_KEY, '')}".strip()
     )
     return merged
+
+
+def _read_site_java_options() -> dict[str, str]:
+    """Return the Java options from spark-submit or `spark-defaults.conf`, which the session's own would replace."""
+    settings = read_submitted_settings() if is_jvm_running() else _read_defaults_file()
+    return {key: settings[key] for key in (_DRIVER_JAVA_OPTIONS_KEY, _EXECUTOR_JAVA_OPTIONS_KEY) if key in settings}
+
+
+def _read_defaults_file() -> dict[str, str]:
+    home = os.environ.get("SPARK_HOME") or str(resources.files("pyspark"))
+    file = Path(os.environ.get("SPARK_CONF_DIR") or f"{home}/conf", "spark-defaults.conf")
+    if not file.is_file():
+        return {}
+    # In Java's properties, a backslash continues a line or escapes the next character.
+    text = re.sub(r"\\(?:\n[ \t]*|(.))", r"\1", file.read_text(encoding="utf-8", errors="replace"))
+    return dict(re.findall(r"(?m)^[ \t]*([\w.]+)[ \t]*[=:]?[ \t]*(.*)", text))
 
 
 def _set_launcher_environment(master: str) -> None:

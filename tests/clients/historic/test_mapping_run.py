@@ -10,6 +10,7 @@ from pyoxigraph import RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
+from triplewire.clients.historic.parts.output import PartsManifest
 from triplewire.clients.historic.parts.report import RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plan import (
     ConstantTerm,
@@ -178,7 +179,7 @@ def test_report_counts_rows_rejections_sensors_and_time_range(ran):
 
 def test_run_with_too_many_rejected_rows_fails_and_writes_those_rows_but_no_manifest(spark, tmp_path):
     (tmp_path / "x.csv").write_text("\n".join([HEADER, valid_line(1), INVALID_ROWS[0][0], INVALID_ROWS[1][0]]))
-    left = tmp_path / "out" / "records-of-a-run-that-was-cut-off"
+    left = tmp_path / "out" / "records-0123456789ab"
     left.mkdir(parents=True)
     settings = MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_count=1))
     with pytest.raises(TooManyRejectedRows, match="2 of 3 rows") as raised:
@@ -192,7 +193,7 @@ def test_run_with_too_many_rejected_rows_fails_and_writes_those_rows_but_no_mani
 def test_mapping_run_refuses_to_overwrite_the_output_of_an_earlier_run(spark, tmp_path):
     """Another process may be loading them."""
     (tmp_path / "out").mkdir()
-    (tmp_path / "out" / "manifest.json").write_text("{}")
+    (tmp_path / "out" / "manifest.json").write_bytes(PartsManifest(()).to_json())
     (tmp_path / "x.csv").write_text(f"{HEADER}\n{valid_line(1)}\n")
     with pytest.raises(HistoryError, match="has parts already"):
         run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))

@@ -13,6 +13,7 @@ from support.following import journal, rows, update
 from support.spark import shared_session
 
 from triplewire.clients.cli import EXIT_REFUSED, EXIT_USAGE, run
+from triplewire.clients.historic.parts.output import PartsManifest
 
 pytestmark = pytest.mark.slow
 
@@ -150,7 +151,7 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
 
     parts = tmp_path / "parts"
     parts.mkdir()
-    (parts / "manifest.json").write_text("{}")  # Earlier output is replaced.
+    (parts / "manifest.json").write_bytes(PartsManifest(()).to_json())  # Earlier output is replaced.
     assert run_history(*rollup, "--out", parts) == 0
     assert json.loads((parts / "manifest.json").read_text())["parts"]
 

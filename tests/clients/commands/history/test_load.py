@@ -1,5 +1,8 @@
 """Tests of the command `history load`, with the Spark run replaced by a stub."""
 
+import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -148,11 +151,44 @@ def test_out_option_keeps_converted_files_and_uploads_them_only_if_url_is_given(
     assert (tmp_path / "out" / "manifest.json").exists()
 
 
-def test_load_without_spark_suggests_installing_the_extra(form, tmp_path, capsys, monkeypatch):
-    import sys
+@pytest.fixture
+def source(tmp_path):
+    (tmp_path / "a.csv").write_text("station,time,value\na,2020-01-01,1\na,2020-01-02,x\na,2020-01-03,3\n")
 
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("source")
+def test_small_file_is_loaded_without_any_extra(fake, form, tmp_path):
+    program = (
+        "import sys; sys.modules.update(dict.fromkeys(['pyspark', 'py4j', 'pandas', 'pyarrow', 'numpy']))\n"
+        "from triplewire.clients import cli; sys.exit(cli.run(sys.argv[1:]))"
+    )
+    arguments = ["import", "--mapping", form, "--url", fake.http, "--max-rejected=1", "--quarantine=rejected"]
+    subprocess.run([sys.executable, "-c", program, *arguments], cwd=tmp_path, check=True, timeout=120)
+
+    assert sum(quad.predicate.value.endswith("hasSimpleResult") for quad in fake.store) == 2
+    assert [json.loads(file.read_text())["line"] for file in tmp_path.glob("rejected/part-*")] == [3]
+
+
+@pytest.mark.usefixtures("source")
+def test_large_file_without_the_extra_gets_the_command_that_installs_it(form, capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyspark", None)
-    monkeypatch.delitem(sys.modules, "triplewire.clients.historic.spark.internals", raising=False)
-    (tmp_path / "a.csv").write_text("station,time,value\n")
-    assert run_load(tmp_path / "a.csv", "--mapping", form) == 1
+    monkeypatch.setattr("triplewire.clients.historic.plain.run.MAX_VALUES", 2)
+    assert run_load("--mapping", form) == 1
     assert "'triplewire[spark]'" in read_stderr(capsys)
+    assert run_load("typo.csv", "--mapping", form) == 1
+    assert "'triplewire[spark]'" not in read_stderr(capsys)
+
+
+@pytest.mark.usefixtures("source")
+@pytest.mark.parametrize("argument", ["--master=local", "--out=hdfs://127.0.0.1:9/parts", "hdfs://127.0.0.1:9/a.csv"])
+def test_no_spark_refuses_what_needs_spark(form, capsys, argument):
+    assert run_load("--mapping", form, "--no-spark", argument) == 1
+    assert "--no-spark" in read_stderr(capsys)
+
+
+@pytest.mark.usefixtures("source")
+def test_too_many_rejected_rows_load_nothing_without_spark(fake, form, tmp_path):
+    assert run_load("--mapping", form, "--no-spark", "--url", fake.http, "--out", tmp_path / "out") == 1
+    assert not fake.requests
+    assert [path.name for path in (tmp_path / "out").iterdir()] == ["quarantine"]

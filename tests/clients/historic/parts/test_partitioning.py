@@ -11,6 +11,7 @@ from triplewire.clients.historic.parts.sorting import (
     _choose_partition_boundaries,
     choose_partitioning_from_sample,
     choose_sample_fraction,
+    find_partition_keys,
     find_subject_partition_number,
 )
 
@@ -78,3 +79,10 @@ def test_subject_equal_to_a_boundary_belongs_to_the_following_partition(spark):
     assert {
         row.bucket for row in frame.select(find_subject_partition_number(frame.line, []).alias("bucket")).collect()
     } == {0}
+
+
+@pytest.mark.parametrize("count", [2, 7, 40])
+def test_each_partition_key_leads_to_its_partition(spark, count):
+    keys = find_partition_keys(count)
+    frame = spark.sql(f"SELECT explode(array{tuple(keys)}) key").repartition(count, "key")
+    assert sorted(frame.selectExpr("spark_partition_id()", "key").collect()) == list(enumerate(keys))

@@ -12,18 +12,14 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import records_from_nquads_lines
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry
 from triplewire.clients.historic.parts import sorting
+from triplewire.clients.historic.parts.output import PartFileSettings, PartsManifest, hash_mapping_plan
 from triplewire.clients.historic.parts.parts import (
-    PartFileSettings,
-    PartsManifest,
-    hash_mapping_plan,
     parse_partition_number,
-    summarize_mapping_output,
     write_nquads_part_files,
     write_sorted_quad_records,
 )
 from triplewire.clients.historic.parts.sorting import (
     REJECTED_ROWS_OUTPUT_KIND,
-    SUBJECT_STATISTICS_OUTPUT_KIND,
     PartitioningSample,
 )
 
@@ -60,7 +56,7 @@ def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_tog
     frame = records_from_nquads_lines(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
     settings = PartFileSettings(target_file_bytes=2000)
     written = write_sorted_quad_records(frame, str(tmp_path), settings, PartitioningSample(frame, 1.0))
-    parts, report = summarize_mapping_output(spark, written)
+    parts, report = written.parts, written.report
     assert len(parts) > 3
     result = []
     for part in parts:
@@ -74,7 +70,6 @@ def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_tog
     assert [
         row.value for row in spark.read.text(written.path_of_output_kind(REJECTED_ROWS_OUTPUT_KIND)).collect()
     ] == REJECTION_LINES
-    assert not written.has_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND)
     assert not (tmp_path / "manifest.json").exists()
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from triplewire.clients.historic.execution.records import records_from_nquads_lines
 from triplewire.clients.historic.parts.parts import (
     PartFileSettings,
-    summarize_mapping_output,
     write_sorted_quad_records,
 )
 from triplewire.clients.historic.parts.report import MappingReport, SensorObservationSummary
@@ -45,7 +44,7 @@ def test_report_gives_observation_count_and_time_range_overall_and_per_sensor(sp
     written = write_sorted_quad_records(
         records_from_nquads_lines(frame, rows=2), str(tmp_path), PartFileSettings(), None
     )
-    (part,), result = summarize_mapping_output(spark, written)
+    (part,), result = written.parts, written.report
     assert (part.lines, part.bytes) == (len(LINES), sum(len(line.encode()) + 1 for line in LINES))
     assert (result.observations, result.rows, result.duplicates) == (5, 2 * len(LINES), 0)
     assert (result.first, result.last) == ("2018-01-01T00:00:00Z", "2026-06-01T00:00:00Z")
@@ -64,10 +63,7 @@ def test_report_notes_observations_with_conflicting_values(spark, tmp_path):
         *(observation_lines(name)[0].replace('"1"', '"2"') for name in "bd"),
     ]
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
-    _, result = summarize_mapping_output(
-        spark,
-        write_sorted_quad_records(records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None),
-    )
+    result = write_sorted_quad_records(records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None).report
     assert (result.conflicts.observations, result.conflicts.example) == (2, "http://e/b")
     assert result.duplicates == 2
 
@@ -75,4 +71,4 @@ def test_report_notes_observations_with_conflicting_values(spark, tmp_path):
 def test_output_without_quads_gives_empty_report(spark, tmp_path):
     frame = spark.createDataFrame([('{"raw":"x"}',)], "line string")
     written = write_sorted_quad_records(records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None)
-    assert summarize_mapping_output(spark, written) == ((), MappingReport())
+    assert (written.parts, written.report) == ((), MappingReport())

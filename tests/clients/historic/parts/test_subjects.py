@@ -14,15 +14,19 @@ from triplewire.clients.historic.execution.records import (
     SENSOR_IRI_COLUMN,
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
+    SubjectQuadsColumns,
     parse_epoch_micros,
     records_from_nquads_lines,
 )
 from triplewire.clients.historic.parts.parts import (
     PartFileSettings,
-    summarize_mapping_output,
     write_sorted_quad_records,
 )
-from triplewire.clients.historic.parts.sorting import REJECTED_ROWS_OUTPUT_KIND, PartitioningSample
+from triplewire.clients.historic.parts.sorting import (
+    REJECTED_ROWS_OUTPUT_KIND,
+    PartitioningSample,
+    choose_partitioning_from_sample,
+)
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -30,6 +34,12 @@ SCHEMA = (
     f"{SUBJECT_COLUMN} string, {QUADS_COLUMN} string, {QUAD_COUNT_COLUMN} int, {IS_OBSERVATION_COLUMN} boolean, "
     f"{SENSOR_IRI_COLUMN} string, {OBSERVATION_TIME_COLUMN} bigint, {SOURCE_ROW_COUNT_COLUMN} int"
 )
+
+
+def build_frame(spark, records):
+    frame = spark.createDataFrame(records, SCHEMA)
+    record = SubjectQuadsColumns({name: frame[name] for name in frame.columns})
+    return frame.select(*record.to_named_columns(frame[SOURCE_ROW_COUNT_COLUMN]))
 
 
 def random_records(rng, subjects, rows):
@@ -63,12 +73,13 @@ def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subj
     monkeypatch.setattr("triplewire.clients.historic.parts.sorting._OVERSIZED_SUBJECT_MIN_RECORDS", large)
     rng = random.Random(subjects)
     given = random_records(rng, subjects, rows)
-    frame = spark.createDataFrame(given, SCHEMA)
+    frame = build_frame(spark, given)
     written = write_sorted_quad_records(
         frame, str(tmp_path), PartFileSettings("none", target_file_bytes=2000), PartitioningSample(frame, 1.0)
     )
-    assert written.has_oversized_subjects == (large < 10_000)
-    parts, report = summarize_mapping_output(spark, written)
+    partitioning = choose_partitioning_from_sample(PartitioningSample(frame, 1.0), 2000, cores=1)
+    assert bool(partitioning.oversized_subjects) == (large < 10_000)
+    parts, report = written.parts, written.report
     texts = [(tmp_path / part.name).read_text().splitlines() for part in parts]
     lines = {line for entry in given if entry[0] and entry[1] for line in entry[1].split("\n")}
     assert [line for text in texts for line in text] == sorted(lines, key=str.encode)
@@ -98,15 +109,13 @@ def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subj
 def test_output_file_is_the_same_whether_quads_arrive_singly_or_grouped_by_subject(spark, tmp_path):
     given = random_records(random.Random(7), 20, 100)
     lines = [line for one in given if one[0] and one[1] for line in one[1].split("\n")]
-    whole = write_sorted_quad_records(
-        spark.createDataFrame(given, SCHEMA), str(tmp_path / "a"), PartFileSettings("none"), None
-    )
+    whole = write_sorted_quad_records(build_frame(spark, given), str(tmp_path / "a"), PartFileSettings("none"), None)
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
     single = write_sorted_quad_records(
         records_from_nquads_lines(frame), str(tmp_path / "b"), PartFileSettings("none"), None
     )
-    (part,), one = summarize_mapping_output(spark, whole)
-    (same,), other = summarize_mapping_output(spark, single)
+    (part,), one = whole.parts, whole.report
+    (same,), other = single.parts, single.report
     assert (tmp_path / "a" / part.name).read_bytes() == (tmp_path / "b" / same.name).read_bytes()
     assert (one.sensors, one.first, one.last, one.observations, one.duplicates) == (
         other.sensors,

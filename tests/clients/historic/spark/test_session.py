@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.spark.failures import check_master
+from triplewire.clients.historic.spark.java import set_java_home
 from triplewire.clients.historic.spark.session import build_session_settings
 
 
@@ -59,6 +62,30 @@ def test_spark_starts_without_log_output(tmp_path):
     assert [line for line in process.stderr.splitlines() if "incubator" not in line] == []
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("launcher", ["python", "spark-submit"])
+def test_java_options_of_the_site_are_kept(tmp_path, launcher):
+    (tmp_path / "spark-defaults.conf").write_text(
+        "spark.driver.extraJavaOptions  -XX:+UseG1GC -XX:TieredStopAtLevel=1 \\\n  -Dsite=driver\n"
+        "spark.executor.extraJavaOptions=-Dsite=executor\n"
+    )
+    (tmp_path / "program.py").write_text(
+        "from triplewire.clients.historic.spark.session import spark_session\n"
+        "spark = spark_session('local[1]', 'site', value_count=10**6)\n"
+        "print(spark._jvm.System.getProperty('site'), end=' ')\n"
+        "print(spark.sparkContext.getConf().get('spark.executor.extraJavaOptions'))"
+    )
+    environment = os.environ | {
+        "SPARK_CONF_DIR": str(tmp_path),
+        "PYSPARK_PYTHON": sys.executable,
+        "SPARK_LOCAL_IP": "127.0.0.1",
+    }
+    set_java_home(environment)
+    command = [Path(sys.executable).with_name(launcher), tmp_path / "program.py"]
+    output = subprocess.check_output(command, env=environment, text=True, timeout=300)
+    assert {"driver", "-XX:-DontCompileHugeMethods", "-Dsite=executor"} <= set(output.split())
+
+
 def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
     chosen = build_session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
     assert chosen["spark.sql.codegen.wholeStage"] == "false"
@@ -69,10 +96,10 @@ def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
 
 @pytest.mark.parametrize(
     ("size", "is_interpreted", "has_only_c1"),
-    [(10**5, True, True), (10**7, False, True), (10**9, False, False)],
+    [(10**3, True, True), (10**5, False, True), (10**6, False, False), (10**9, False, False)],
 )
-def test_local_session_is_tuned_in_three_steps_by_input_size(size, is_interpreted, has_only_c1):
-    chosen = build_session_settings("local[*]", {}, input_bytes=size)
+def test_local_session_is_tuned_by_the_number_of_values(size, is_interpreted, has_only_c1):
+    chosen = build_session_settings("local[*]", {}, value_count=size)
     assert ("spark.sql.codegen.wholeStage" in chosen) == is_interpreted
     assert ("TieredStopAtLevel" in chosen["spark.driver.extraJavaOptions"]) == has_only_c1
 

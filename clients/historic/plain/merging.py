@@ -1,0 +1,223 @@
+"""Merges quads by subject and summarizes them, as `parts/merging.py` and `summary.py` do on Spark."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from sys import intern
+from typing import Final, Protocol
+
+from triplewire.clients.historic.conflicts import ValueConflicts
+from triplewire.clients.historic.lexical import (
+    NUMERIC_RESULT_PATTERN,
+    RDF_TYPE,
+    SOSA_MADE_BY_SENSOR,
+    SOSA_OBSERVATION,
+    SOSA_OBSERVED_PROPERTY,
+    SOSA_RESULT_TIME,
+    SOSA_SIMPLE_RESULT,
+)
+from triplewire.clients.historic.part_files import NQUADS_FORMAT, POINTS_FORMAT
+from triplewire.clients.historic.parts.report import (
+    JUMP_PERIOD_S,
+    MAX_REPORTED_PROPERTIES,
+    MAX_REPORTED_SENSORS,
+    MappingReport,
+    PropertySummary,
+    SensorObservationSummary,
+    find_time_jumps,
+)
+from triplewire.clients.historic.point_mapping import PointMapping
+
+from .evaluation import Quad, format_quad
+from .times import format_date_time
+
+_NUMERIC_RESULT_REGEX: Final = re.compile(NUMERIC_RESULT_PATTERN)
+
+
+class RowMerger(Protocol):
+    """A collector of the quads of all rows, in memory. The rows must come in the order of their files."""
+
+    part_format: str
+
+    def add_row(self, quads: Iterable[Quad]) -> None:
+        """Add the quads of the next row."""
+
+    def format_lines(self) -> Iterator[str]:
+        """Yield the lines of the part in byte order, without line endings."""
+
+    def summarize(self) -> MappingReport:
+        """Return a report that lacks the rows, parts, rejections and omissions."""
+
+
+class QuadMerger:
+    """A `RowMerger` that keeps all distinct quads."""
+
+    part_format = NQUADS_FORMAT
+
+    def __init__(self) -> None:
+        self._quads_by_subject: dict[str, set[Quad]] = {}
+        self._subjects_whose_rows_differ: set[str] = set()
+        self._quad_count = 0
+
+    def add_row(self, quads: Iterable[Quad]) -> None:
+        """Add the quads of the next row."""
+        for subject, new_quads in _group_by_subject(quads).items():
+            self._quad_count += len(new_quads)
+            distinct_quads = set(new_quads)
+            all_quads = self._quads_by_subject.setdefault(subject, distinct_quads)
+            if all_quads != distinct_quads:
+                all_quads |= distinct_quads
+                self._subjects_whose_rows_differ.add(subject)
+
+    def format_lines(self) -> Iterator[str]:
+        """Yield the lines of N-Quads."""
+        for subject in sorted(self._quads_by_subject):
+            yield from sorted(map(format_quad, self._quads_by_subject[subject]))
+
+    def summarize(self) -> MappingReport:
+        """Return the figures of all subjects."""
+        conflicts = {
+            subject
+            for subject in self._subjects_whose_rows_differ
+            if sum(quad[1] == SOSA_SIMPLE_RESULT for quad in self._quads_by_subject[subject]) > 1
+        }
+        subjects = self._quads_by_subject.values()
+        return _summarize(list(map(_read_figures, subjects)), self._quad_count - sum(map(len, subjects)), conflicts)
+
+
+class PointMerger:
+    """A `RowMerger` that keeps the value of the last row for each key and time."""
+
+    part_format = POINTS_FORMAT
+
+    def __init__(self, mapping: PointMapping) -> None:
+        self._key_predicates = [f"<{predicate}>" for predicate in mapping.key_predicates]
+        self._points: dict[str, tuple[str, _SubjectFigures]] = {}
+        self._conflicts: set[str] = set()
+        self._point_count = 0
+
+    def add_row(self, quads: Iterable[Quad]) -> None:
+        """Add the points of the next row. If the row itself repeats a point, the greatest text wins, as on Spark."""
+        for key_and_time, value, point_quads in sorted(self._extract_points(quads)):
+            self._point_count += 1
+            if key_and_time in self._points and self._points[key_and_time][0] != value:
+                self._conflicts.add(key_and_time)
+            self._points[key_and_time] = value, _read_figures(point_quads)
+
+    def _extract_points(self, quads: Iterable[Quad]) -> Iterator[tuple[str, str, list[Quad]]]:
+        for subject_quads in _group_by_subject(quads).values():
+            other_quads = [quad for quad in subject_quads if quad[1] != SOSA_SIMPLE_RESULT]
+            objects = {quad[1]: quad[2] for quad in other_quads}
+            if objects.keys() >= {*self._key_predicates, SOSA_RESULT_TIME}:
+                cells = [
+                    *(objects[predicate] for predicate in self._key_predicates),
+                    _read_text(objects[SOSA_RESULT_TIME]),
+                ]
+                for quad in subject_quads:
+                    if quad[1] == SOSA_SIMPLE_RESULT:
+                        yield "\t".join(cells), quad[2], [*other_quads, quad]
+
+    def format_lines(self) -> Iterator[str]:
+        """Yield the lines of TSV."""
+        for key_and_time in sorted(self._points):
+            yield f"{key_and_time}\t{self._points[key_and_time][0]}"
+
+    def summarize(self) -> MappingReport:
+        """Return the figures of all points."""
+        points = [figures for _, figures in self._points.values()]
+        return _summarize(points, self._point_count - len(points), self._conflicts)
+
+
+def _group_by_subject(quads: Iterable[Quad]) -> dict[str, list[Quad]]:
+    groups = defaultdict(list)
+    for quad in quads:
+        groups[quad[0]].append(quad)
+    return groups
+
+
+@dataclass(slots=True)
+class _SubjectFigures:
+    """The facts about one subject that count for the report. Of several sensors or times, the greatest counts."""
+
+    is_observation: bool = False
+    sensor: str = ""
+    property: str = ""
+    time: datetime | None = None
+    numbers: tuple[float, ...] = ()
+
+
+def _read_figures(quads: Iterable[Quad]) -> _SubjectFigures:
+    figures = _SubjectFigures()
+    numbers = []
+    for _, predicate, term, *_ in quads:
+        if predicate == RDF_TYPE:
+            figures.is_observation |= term == SOSA_OBSERVATION
+        elif predicate == SOSA_MADE_BY_SENSOR and term.startswith("<"):
+            figures.sensor = max(figures.sensor, intern(term[1:-1]))
+        elif predicate == SOSA_OBSERVED_PROPERTY and term.startswith("<"):
+            figures.property = max(figures.property, intern(term[1:-1]))
+        elif predicate == SOSA_RESULT_TIME:
+            with suppress(ValueError, OverflowError):
+                time = datetime.fromisoformat(_read_text(term))
+                time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+                figures.time = max(figures.time or time, time)
+        elif predicate == SOSA_SIMPLE_RESULT and _NUMERIC_RESULT_REGEX.match(text := _read_text(term)):
+            with suppress(ValueError):
+                numbers.append(float(text))
+    figures.numbers = tuple(numbers)
+    return figures
+
+
+def _read_text(term: str) -> str:
+    """Return the text of a literal up to its first quote, or an empty text for an IRI."""
+    return term.split('"')[1] if term.startswith('"') else ""
+
+
+def _summarize(subjects: Sequence[_SubjectFigures], duplicate_count: int, conflicts: set[str]) -> MappingReport:
+    by_sensor = defaultdict(list)
+    by_property = defaultdict(list)
+    for subject in subjects:
+        by_sensor[subject.sensor].append(subject)
+        by_property[subject.property].append(subject)
+    sensors = _rank_groups(by_sensor)
+    times = [subject.time for subject in subjects if subject.time]
+    first, last = _format_time_range(subjects)
+    now = datetime.now(UTC)
+    return MappingReport(
+        duplicates=duplicate_count,
+        observations=sum(subject.is_observation for subject in subjects),
+        first=first,
+        last=last,
+        sensor_count=len(sensors),
+        sensors=tuple(
+            SensorObservationSummary(iri, len(by_sensor[iri]), *_format_time_range(by_sensor[iri]))
+            for iri in sensors[:MAX_REPORTED_SENSORS]
+        ),
+        properties=tuple(
+            _summarize_property(iri, by_property[iri]) for iri in _rank_groups(by_property)[:MAX_REPORTED_PROPERTIES]
+        ),
+        future=sum(time > now for time in times),
+        jumps=find_time_jumps({int(time.timestamp() // JUMP_PERIOD_S) for time in times}),
+        conflicts=ValueConflicts.from_subject(len(conflicts), min(conflicts)) if conflicts else None,
+    )
+
+
+def _rank_groups(groups: dict[str, list[_SubjectFigures]]) -> list[str]:
+    """Return the IRIs of the groups, beginning with the one in which most subjects have a sensor."""
+    return sorted(filter(None, groups), key=lambda iri: (-sum(bool(subject.sensor) for subject in groups[iri]), iri))
+
+
+def _format_time_range(subjects: Sequence[_SubjectFigures]) -> tuple[str | None, str | None]:
+    times = [subject.time for subject in subjects if subject.time]
+    return (format_date_time(min(times)), format_date_time(max(times))) if times else (None, None)
+
+
+def _summarize_property(iri: str, subjects: Sequence[_SubjectFigures]) -> PropertySummary:
+    numbers = [number for subject in subjects for number in subject.numbers]
+    count = sum(subject.is_observation for subject in subjects)
+    return PropertySummary(iri, count, min(numbers, default=None), max(numbers, default=None))

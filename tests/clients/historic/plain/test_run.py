@@ -1,0 +1,130 @@
+"""A seeded property: an import gives the same result without Spark, and on Spark with any number of partitions."""
+
+import json
+from dataclasses import replace
+from random import Random
+
+import pandas as pd
+import pytest
+from support.histories import ROOT
+
+from triplewire.clients.historic.mapping_run import run_mapping
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.parts.output import MappingRunSettings, PartFileSettings
+from triplewire.clients.historic.plain.run import run_mapping_without_spark
+from triplewire.clients.historic.point_mapping import PointMapping
+
+pytestmark = pytest.mark.timeout(600)
+
+MAPPING = """
+base = "http://example.org/"
+sensor = { column = "station" }
+source = { path = "data", %s, drop = { flag = ["test"] } }
+time = { column = "time", zone = "Europe/Berlin", phenomenon = true }
+observation = [
+  { property = "temperature", value = "t", unit = "°C", nulls = ["-999"] },
+  { property = "dewPoint", value = "d", unit = "°C" },
+  { property = "note", value = "note", datatype = "string" },
+]
+"""
+SOURCE_BY_FORMAT = {name: f'format = "{name}"' for name in ("csv", "jsonl", "parquet")} | {
+    "json": 'format = "json", iterator = "$[*]"'
+}
+ODD_TIMES = ["2024-03-31 02:30:00", "1969-12-31T23:59:59.5Z", "2999-01-01", "2024-05-01T12:00+02:00", "never", None]
+AUTUMN_TIMES = [f"2024-10-27 0{hour}:{minute}:00" for hour in (1, 2, 2, 3) for minute in ("00", "30")]
+
+
+def generate_rows(rng):
+    """Yield rows with repeated points, a repeated hour, and values that are missing, odd or invalid."""
+
+    def choose_number():
+        odd_text = rng.choice([None, "N/A", "-999", "warm", "INF", "1e-7", "0", "100", "007.50", "0.0010", "5.", "+8"])
+        return rng.choice([odd_text, "8", f"{rng.uniform(-200, 200):.{rng.randrange(17)}f}"])
+
+    times = [*ODD_TIMES, *(f"2024-05-0{day} 12:00:00" for day in range(1, 9))]
+    keys = [(rng.choice(["a", "a", "a-1", "São Paulo/2", None]), rng.choice(times)) for _ in range(40)]
+    for station, time in [*keys, *(("autumn", time) for time in AUTUMN_TIMES), ("lonely", AUTUMN_TIMES[2])]:
+        note = rng.choice([None, "12", "süß", 'a\t"b" \\'])
+        flag = rng.choice(["ok", "ok", "ok", "test"]) if time not in AUTUMN_TIMES else "ok"
+        yield {
+            "station": station,
+            "time": time,
+            "t": choose_number(),
+            "d": choose_number(),
+            "note": note,
+            "flag": flag,
+            "unused": 1,
+        }
+
+
+def write_files(folder, format_, rng):
+    (folder / "data").mkdir()
+    # The order of these names differs from that of their URIs.
+    for name in ("a b", "a!", "ä"):
+        frame, path = pd.DataFrame(generate_rows(rng)), folder / "data" / f"{name}.{format_}"
+        if name != "a b":
+            frame = frame.drop(columns="note")
+        if format_ == "parquet":
+            frame.to_parquet(path, row_group_size=10)
+        elif format_ == "csv":
+            path.write_bytes(frame.to_csv(index=False).encode() + b'\nshort\n"open,\n\xff\n')
+        else:
+            frame.to_json(path, orient="records", lines=format_ == "jsonl")
+    (folder / "mapping.toml").write_text(MAPPING % SOURCE_BY_FORMAT[format_], encoding="utf-8")
+    return read_mapping(folder / "mapping.toml", "http://localhost/")
+
+
+def read_result(out, report):
+    """Return the lines of all parts, the rejected rows, and the report without what depends on the output's files."""
+    files = NQuadsPartFiles(str(out))
+    lines = b"".join(iter(files.open_concatenated(lambda _: None).read, b"")).decode().splitlines()
+    assert len(lines) == files.total_lines
+    rejected = [json.loads(line) for file in out.glob("quarantine/part-*") for line in file.read_bytes().splitlines()]
+    return replace(report, parts=0, quarantine=None).to_dict() | {"lines": lines, "rejected_rows": rejected}
+
+
+@pytest.fixture
+def choose_partitions(spark, monkeypatch):
+    """A function that sets the size of the input's splits. Even small inputs get several parts."""
+    monkeypatch.setattr("triplewire.clients.historic.mapping_run.choose_sample_fraction", lambda _: 1.0)
+    yield lambda split_bytes: spark.conf.set("spark.sql.files.maxPartitionBytes", split_bytes)
+    spark.conf.unset("spark.sql.files.maxPartitionBytes")
+
+
+def assert_same_results(spark, mapping, folder, part_count):
+    report = run_mapping_without_spark(mapping, {}, str(folder / "plain"))
+    settings = MappingRunSettings(part_file_settings=PartFileSettings(target_file_bytes=2 * report.bytes // part_count))
+    on_spark = read_result(folder / "spark", run_mapping(spark, mapping, {}, str(folder / "spark"), settings))
+    assert on_spark == read_result(folder / "plain", report)
+    return report
+
+
+@pytest.mark.parametrize(
+    ("seed", "format_", "has_points", "split_bytes"),
+    [
+        (1, "csv", True, 700),
+        (2, "csv", False, 1500),
+        *(
+            pytest.param(seed, format_, seed % 3 > 0, 100 * seed, marks=pytest.mark.soak)
+            for seed, format_ in enumerate([*SOURCE_BY_FORMAT] * 3, start=5)
+        ),
+    ],
+)
+def test_random_files_give_the_same_result(
+    spark, choose_partitions, tmp_path, *, seed, format_, has_points, split_bytes
+):
+    rng = Random(seed)
+    plan = write_files(tmp_path, format_, rng)
+    choose_partitions(split_bytes)
+    mapping = PointMapping(plan, ("property", "sensor"), ("key_property", "key_sensor")) if has_points else plan
+
+    report = assert_same_results(spark, mapping, tmp_path, part_count=rng.randint(1, 9))
+
+    assert all((report.rejected, report.conflicts, report.filtered, report.missing_cells, report.jumps, report.future))
+
+
+@pytest.mark.usefixtures("large_input_settings")
+@pytest.mark.parametrize("name", ["seattle-weather.toml", pytest.param("seattle-weather.ttl", marks=pytest.mark.soak)])
+def test_example_gives_the_same_result_with_generated_code(spark, tmp_path, name):
+    assert_same_results(spark, read_mapping(ROOT / "conf/historic" / name, "http://localhost/"), tmp_path, part_count=1)
