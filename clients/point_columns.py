@@ -21,7 +21,7 @@ from pyoxigraph import Literal, NamedNode, QueryResultsFormat, QuerySolutions, p
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Term
-from triplewire.broker.wire.aggregates import AGGREGATES, SERIES_COLUMN
+from triplewire.broker.wire.aggregates import SERIES_COLUMN
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.clients.protocol.histories import PointOptions
 from triplewire.jsap.values import to_python_value
@@ -65,14 +65,15 @@ def parse_columns(page: bytes, combination: str | None = None) -> list[PointColu
     all_cells = body.removesuffix("\n").replace("\n", "\t").split("\t") if body else []
     if len(all_cells) % len(names):
         raise ValueError("a row is incomplete")
+    time_index = names.index("time")  # the key and the labels come before the time
     return [
         column
         for index, name in enumerate(names)
-        for column in _convert(name, all_cells[index :: len(names)], combination)
+        for column in _convert(name, all_cells[index :: len(names)], combination, is_label=index < time_index)
     ]
 
 
-def _convert(name: str, cells: Sequence[str], combination: str | None) -> Iterator[PointColumn]:
+def _convert(name: str, cells: Sequence[str], combination: str | None, *, is_label: bool) -> Iterator[PointColumn]:
     if name == "time":
         # The broker writes each time in UTC: "2026-05-04T10:00:00Z"^^<…>
         times = np.array([cell[1 : cell.index("Z")] for cell in cells], dtype="datetime64[us]")
@@ -84,12 +85,12 @@ def _convert(name: str, cells: Sequence[str], combination: str | None) -> Iterat
         values = {cell: convert(term) for cell, term in terms.items()}
         return list(map(values.get, cells))
 
-    if name == SERIES_COLUMN or (name == "count" and combination != "mean"):
-        yield PointColumn(name, ColumnType.COUNT, convert_cells(to_python_value))
-    elif name == "value" or name in AGGREGATES:
-        yield PointColumn(name, ColumnType.NUMBER, convert_cells(_to_number))
-    else:
+    if is_label:
         yield PointColumn(name, ColumnType.TEXT, convert_cells(_to_text))
+    elif name == SERIES_COLUMN or (name in {"count", "resets"} and combination != "mean"):
+        yield PointColumn(name, ColumnType.COUNT, convert_cells(to_python_value))
+    else:
+        yield PointColumn(name, ColumnType.NUMBER, convert_cells(_to_number))
     if name == "value":
         yield PointColumn("text", ColumnType.TEXT, convert_cells(_to_text_unless_double))
 

@@ -12,9 +12,10 @@ class HistoryConfig:
     value: str = ""
     time: str = ""
     max_age: str = ""
+    max_hold: str = ""
     filters: bool = False
 
     @property
     def is_enabled(self) -> bool:
         """Whether any of the section's settings is given."""
-        return bool(self.query or self.key or self.value or self.time or self.max_age)
+        return bool(self.query or self.key or self.value or self.time or self.max_age or self.max_hold)

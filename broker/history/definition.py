@@ -62,7 +62,10 @@ class HistoryDefinition:
         self.time_index = self._find_column("time", self.time_variable) if settings.time else None
         is_composite = len(self.key_variables) > 1
         self.key_columns = tuple(f"key_{variable}" for variable in self.key_variables) if is_composite else ("key",)
-        self.max_age_us = self._parse_max_age()
+        self.max_age_us = self._parse_duration("max_age", settings.max_age)
+        self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
+        if settings.max_hold and not settings.time:
+            raise self._invalid("max_hold", "it needs `time`, because otherwise a repeated value gives no point")
         self.graphs = analysis.list_graphs()
         sparql = config.sparql
         self.fingerprint = json.dumps(
@@ -108,18 +111,17 @@ class HistoryDefinition:
             raise self._invalid(setting, f"{variable!r:.80} is not a column of the query; it has {', '.join(columns)}")
         return columns.index(variable)
 
-    def _parse_max_age(self) -> int | None:
-        text = self.settings.max_age
+    def _parse_duration(self, setting: str, text: str) -> int | None:
         if not text:
             return None
-        max_age_us = (parse_duration_ns(text) or 0) // 1000
-        if max_age_us <= 0:
+        duration_us = (parse_duration_ns(text) or 0) // 1000
+        if duration_us <= 0:
             raise self._invalid(
-                "max_age",
+                setting,
                 f"{text!r:.80} is not a positive duration of a fixed length; "
                 'write it like "30d", "12h" or "P30D", and a year as "365d"',
             )
-        return max_age_us
+        return duration_us
 
     def _invalid(self, setting: str, reason: str) -> InvalidSetting:
         return InvalidSetting(f"history.{self.name}.{setting}", reason)

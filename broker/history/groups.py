@@ -37,7 +37,7 @@ class KeyTable:
         MalformedRequest: No column is named like a variable of the key, or a label has the name of another column.
     """
 
-    def __init__(self, tsv: bytes, definition: HistoryDefinition) -> None:
+    def __init__(self, tsv: bytes, definition: HistoryDefinition, aggregates: Sequence[str] = ()) -> None:
         self._tsv = tsv
         names = [variable.value for variable in self._parse().variables]
         key_variables = definition.key_variables
@@ -50,7 +50,7 @@ class KeyTable:
             variables = " or ".join(f"?{name}" for name in key_variables)
             raise MalformedRequest(f"the query in keys must select {variables}, which is the key of {definition.name}")
         for name in self.label_columns:
-            if name in RESERVED_COLUMNS or name in definition.key_columns:
+            if name in RESERVED_COLUMNS or name in aggregates or name in definition.key_columns:
                 raise MalformedRequest(
                     f"the query in keys selects ?{name}, which is the name of a column of points; "
                     "rename that variable, or leave it out"

@@ -14,13 +14,15 @@ from triplewire.broker.errors import Gone, RequestTooLarge
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.wire.aggregates import SERIES_COLUMN
 
+from .aggregation import Aggregation
 from .groups import CombinedRows, KeyTable, Labels
 from .history import History
 from .intervals import FixedIntervals, Intervals, WholeRange, suggest_duration
+from .meter_summaries import METER_AGGREGATES
+from .point_reader import Point
 from .points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, Period, format_double, format_time, format_value
 from .reading import MAX_ROWS, HistorySnapshot, PageStart, Selection, Series
-from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
-from .summaries import KnownTime, SeriesScan
+from .summaries import KnownTime
 
 _MAX_RESPONSE_CHARS = 64 * 1024 * 1024
 # A device that sends its local time without a zone is less far ahead.
@@ -59,6 +61,7 @@ class PageReader:
         self._now_us = time.time_ns() // 1000
         self._known_time = KnownTime(snapshot.missing_periods, self._now_us)
         self._intervals = self._choose_intervals()
+        self._aggregation = Aggregation(snapshot, selection, self._intervals, self._known_time, self._now_us)
         self._earliest_start_us: int | None = None
 
     def read(self) -> Page:
@@ -209,8 +212,14 @@ class PageReader:
         """Yield the point before the range whose value still holds at the start of the range, if there is one."""
         start_us = self._selection.start_us
         point = self._points.find_last(series.id, start_us + 1)
-        if point is not None and point[0] < start_us and point[1] != NO_VALUE_TYPE:
+        if point is not None and point[0] < start_us < self._find_end_of_hold(point):
             yield point[0], format_value(*point[1:])
+
+    def _find_end_of_hold(self, point: Point) -> int:
+        """Return the time until which a point's value holds if no other point follows."""
+        if point[1] == NO_VALUE_TYPE:
+            return point[0]
+        return point[0] + (self._selection.max_hold_us or MAX_TIME_US - MIN_TIME_US)
 
     def _read_groups(self) -> Iterator[tuple[Series | None, int, list[str], str]]:
         """Yield the combined rows like `_read_series`, without a series. Only one group is in memory at a time."""
@@ -237,28 +246,32 @@ class PageReader:
         self._snapshot.check_deadline()
         if fill:
             self._check_filled_interval_count(series_range)
-        if fill or not SQL_AGGREGATES.issuperset(names):
-            summaries = SeriesScan(self._points, self._known_time, series_range, fill=fill).summarize(self._intervals)
-        else:
-            summaries = summarize_in_sql(self._snapshot.connection, self._points, series_range, self._intervals)
-        for time_us, summary in summaries:
+        for time_us, summary in self._aggregation.summarize(series_range):
             self._snapshot.check_deadline()
             yield time_us, [getattr(summary, name) for name in names]
 
     # --- limits -------------------------------------------------------------------------------------------------
 
     def _find_filled_span(self, series_id: int, start_us: int, end_us: int) -> tuple[int, int]:
-        """Return the part of a range outside of which no value of a series holds."""
+        """Return the part of a range outside of which filling gives a series no rows."""
         end_us = min(end_us, self._now_us)
         first_us = self._points.find_first_time(series_id, MIN_TIME_US, end_us)
         last_point = self._points.find_last(series_id, end_us)
         if first_us is None or last_point is None:
             return start_us, start_us
         start_us = max(first_us, start_us)
-        return start_us, max(start_us, last_point[0] if last_point[1] == NO_VALUE_TYPE else end_us)
+        hold_end_us = self._find_end_of_hold(last_point)
+        if hold_end_us >= end_us or (
+            METER_AGGREGATES.intersection(self._selection.aggregates)
+            and self._snapshot.numbers.list_first(series_id, end_us, self._now_us, 1)
+        ):
+            return start_us, max(start_us, end_us)
+        return start_us, max(start_us, hold_end_us)
 
     def _check_filled_row_count(self) -> None:
         """Refuse at once if filling is certain to give too many rows. A series with a gap does not count."""
+        if self._selection.max_hold_us is not None:  # any series can have gaps
+            return
         row_counts: dict[tuple[int, int, int], int] = {}
         for series, *bounds in self._list_ranges():
             self._snapshot.check_deadline()

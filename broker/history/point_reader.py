@@ -19,7 +19,7 @@ IN_RANGE_SQL = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
 _POINTS_SQL = f"SELECT time, type, number, text {IN_RANGE_SQL} ORDER BY time"
 _FIRST_TIME_SQL = f"SELECT min(time) {IN_RANGE_SQL}"
 _NTH_LAST_TIME_SQL = f"SELECT time {IN_RANGE_SQL} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
-_LAST_NUMBER_SQL = f"SELECT number {IN_RANGE_SQL} AND number IS NOT NULL ORDER BY time DESC LIMIT 1"
+_NO_NUMBER_SQL = f"SELECT 1 {IN_RANGE_SQL} AND number IS NULL LIMIT 1"
 _REMOVAL_SQL = f"SELECT 1 {IN_RANGE_SQL} AND type = {NO_VALUE_TYPE} LIMIT 1"
 _TIME_SPAN_SQL = (
     "SELECT min((SELECT min(time) FROM merged_points WHERE series = id)), "
@@ -67,13 +67,11 @@ class PointReader:
         point: Point | None = self._execute(f"{_POINTS_SQL} DESC LIMIT 1", (series_id, MIN_TIME_US, end_us)).fetchone()
         return point
 
-    def find_last_number(self, series_id: int, end_us: int) -> float | None:
-        """Return the newest number before a time, or None if there is none."""
-        for _, _, number, _ in reversed(self.list_unmerged(series_id, MIN_TIME_US, end_us)):
-            if number is not None:
-                return number
-        row = self._execute(_LAST_NUMBER_SQL, (series_id, MIN_TIME_US, end_us)).fetchone()
-        return None if row is None else float(row[0])
+    def has_only_numbers(self, series_id: int, start_us: int, end_us: int) -> bool:
+        """Check whether all points of a range have a numeric datatype."""
+        if any(point[2] is None for point in self.list_unmerged(series_id, start_us, end_us)):
+            return False
+        return self._execute(_NO_NUMBER_SQL, (series_id, start_us, end_us)).fetchone() is None
 
     def has_removal(self, series_id: int, start_us: int, end_us: int) -> bool:
         """Check whether a range has a point without a value."""

@@ -16,6 +16,7 @@ from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlit
 
 from .history import History
 from .intervals import Intervals
+from .number_reader import NumberReader
 from .point_reader import PointReader
 from .points import MAX_TIME_US, MIN_TIME_US, Period
 from .schema import connect_for_reading
@@ -53,6 +54,7 @@ class Selection:
         aggregates: The names of the aggregates to compute. Without any, the rows are single points.
         intervals: The intervals to aggregate over, or None for the whole range.
         fill: Carry the last earlier value into each interval, or into the range of single points.
+        max_hold_us: The longest time for which a value holds, or None if it holds until the next point.
         combination: The way to combine the series with the same labels, or None to leave them apart.
         is_ordered_by_time: Order the rows by time first, and not by key.
         limit: The size of a page. Without it, too many rows are an error.
@@ -67,6 +69,7 @@ class Selection:
     aggregates: tuple[str, ...] = ()
     intervals: Intervals | None = None
     fill: bool = False
+    max_hold_us: int | None = None
     combination: str | None = None
     is_ordered_by_time: bool = False
     limit: int | None = None
@@ -139,6 +142,7 @@ class HistorySnapshot:
         self.check_deadline = check_deadline
         state = history.file.start_reading(connection)
         self.points = PointReader(connection, state.buffer.by_series)
+        self.numbers = NumberReader(connection, self.points)
         self.commit_count = state.commit_count
         last_record_ms = state.position.time_ms if state.position else 0
         self.missing_periods = [Period(*row) for row in self._execute("SELECT * FROM missing ORDER BY start_time")]

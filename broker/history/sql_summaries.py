@@ -6,13 +6,13 @@ first, and knows no time zones.
 
 from __future__ import annotations
 
-import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from .intervals import Intervals
-from .point_reader import IN_RANGE_SQL, PointReader
+from .point_reader import IN_RANGE_SQL
 from .points import NO_VALUE_TYPE
+from .reading import HistorySnapshot
 from .summaries import Summary
 
 SQL_AGGREGATES = frozenset({"count", "min", "max", "mean", "sum"})
@@ -26,11 +26,19 @@ _EMPTY_SUMMARY_ROW: tuple[Any, ...] = (0, 0, None, None, 0.0, None)
 
 
 def summarize_in_sql(
-    connection: sqlite3.Connection, points: PointReader, series_range: tuple[int, int, int], intervals: Intervals
+    snapshot: HistorySnapshot,
+    series_range: tuple[int, int, int],
+    intervals: Intervals,
+    scan: Callable[[tuple[int, int, int]], Iterator[tuple[int, Summary]]],
 ) -> Iterator[tuple[int, Summary]]:
-    """Yield the start and the `SQL_AGGREGATES` of each interval in which a series has points."""
+    """Yield the start and the `SQL_AGGREGATES` of each interval in which a series has points.
+
+    If strings count as numbers, which SQLite does not see, `scan` summarizes the rest of the range.
+    """
     series_id, _, end_us = series_range
-    cursor = connection.cursor()
+    points = snapshot.points
+    cursor = snapshot.connection.cursor()
+    may_have_quoted_numbers = True
     next_us = points.find_first_time(*series_range)
     unmerged = points.list_unmerged(*series_range)
     has_merged_points = True
@@ -56,5 +64,11 @@ def summarize_in_sql(
                 minimum, maximum = min(extremes), max(extremes)
                 number_count += len(numbers)
                 total = sum(numbers, total)
+        if number_count < count and may_have_quoted_numbers:
+            rest = (series_id, bounds[1], end_us)
+            if snapshot.numbers.has_quoted_number(*rest):
+                yield from scan(rest)
+                return
+            may_have_quoted_numbers = False
         summary = Summary(count, minimum, maximum, total / number_count, total) if number_count else Summary(count)
         yield interval_start_us, summary

@@ -1,8 +1,8 @@
 """The aggregates of one series in each interval, from one pass over its points.
 
 A value *holds* from its point until the next point of its series, which can be a removal. So the value at the start of
-an interval is that of the last point before it, however old that is. Only *known* time counts as holding: the time that
-is neither in a missing period nor in the future.
+an interval is that of the last point before it, unless that is older than `max_hold`. Only *known* time counts as
+holding: the time that is neither in a missing period nor in the future.
 
 The pass keeps only the value that holds and the totals of one interval, so its memory does not grow with the range.
 """
@@ -12,14 +12,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from functools import partial
 
 from .intervals import Intervals
+from .number_reader import QUOTED_NUMBERS_END, parse_quoted_number, read_number
 from .point_reader import Point, PointReader
 from .points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, Period
 
-# A meter that falls below this share of its reading has restarted at zero. A smaller fall is a correction.
-_RESET_RATIO = 0.9
 _BOOLEAN_LEVELS: dict[str | None, float] = {"true": 1.0, "false": 0.0}
 _NO_POINT: Point = (MAX_TIME_US, NO_VALUE_TYPE, None, None)
 
@@ -35,8 +33,10 @@ class Summary:
     sum: float | None = None
     first: float | None = None
     last: float | None = None
-    increase: float | None = None
     weighted_mean: float | None = None
+    increase: float | None = None
+    difference: float | None = None
+    resets: int | None = None
 
 
 class KnownTime:
@@ -74,19 +74,26 @@ class SeriesScan:
     """One pass over the points in `series_range`, which is a series' ID, a start and an exclusive end.
 
     With `fill`, each interval in which a value holds has a summary, and the value that is carried into an interval
-    counts for its `min`, `max`, `first` and `last`. Otherwise only the intervals with points have one.
+    counts for its `min`, `max`, `first` and `last`. Otherwise only the intervals with points have one. The aggregates
+    of meters are left to `meter_summaries`.
     """
 
     def __init__(
-        self, points: PointReader, known_time: KnownTime, series_range: tuple[int, int, int], *, fill: bool
+        self,
+        points: PointReader,
+        known_time: KnownTime,
+        series_range: tuple[int, int, int],
+        *,
+        fill: bool,
+        max_hold_us: int | None,
     ) -> None:
         series_id, self._start_us, self._end_us = series_range
         self._known_time = known_time
         self._fill = fill
-        self._held_point = points.find_last(series_id, self._start_us) or _NO_POINT
-        self._last_number = self._held_point[2]
-        # In a series of booleans, this search reads all earlier points, so it runs only when a number turns up.
-        self._find_earlier_number = partial(points.find_last_number, series_id, self._start_us)
+        self._max_hold_us = max_hold_us or MAX_TIME_US - MIN_TIME_US
+        self._is_hold_limited = max_hold_us is not None
+        point = points.find_last(series_id, self._start_us) or _NO_POINT
+        self._held_point: Point = (point[0], point[1], read_number(point), point[3])
         self._points = points.read(*series_range)
         self._next_point = next(self._points, _NO_POINT)
 
@@ -96,7 +103,9 @@ class SeriesScan:
         while True:
             time_us = self._next_point[0]
             if self._fill and self._held_point[1] != NO_VALUE_TYPE:
-                time_us = min(time_us, self._known_time.find_next(position_us))
+                known_us = self._known_time.find_next(position_us)
+                if known_us < time_us and known_us < self._held_point[0] + self._max_hold_us:
+                    time_us = known_us
             if time_us >= self._end_us:
                 return
             start_us, position_us = intervals.find_interval(time_us)
@@ -105,29 +114,34 @@ class SeriesScan:
     def _summarize_range(self, start_us: int, end_us: int) -> Summary:  # noqa: C901 - calls would double the cost
         """Consume the points before `end_us`. This runs for each point, so it keeps its state in local variables."""
         measure = self._known_time.measure
+        points, point, held_point, max_hold_us = self._points, self._next_point, self._held_point, self._max_hold_us
         is_all_known = measure(start_us, end_us) == end_us - start_us
-        points, point, held_point, last_number = self._points, self._next_point, self._held_point, self._last_number
-        is_carried = self._fill and measure(start_us, min(point[0], end_us)) > 0
-        first = minimum = maximum = held_point[2] if is_carried else None
+        is_hold_limited = self._is_hold_limited
+        is_carried = self._fill and measure(start_us, min(point[0], end_us, held_point[0] + max_hold_us)) > 0
+        first = last = minimum = maximum = held_point[2] if is_carried else None
         count = number_count = total_weight = 0
-        total = increase = weighted_total = 0.0
+        total = weighted_total = 0.0
         base = None  # Weighing the differences from the first level keeps the mean of a constant value exact.
         since_us = start_us
         while True:
             until_us = point[0] if point[0] < end_us else end_us  # noqa: FURB136 - a call costs more
+            if is_hold_limited and until_us - held_point[0] > max_hold_us:
+                until_us = max(since_us, held_point[0] + max_hold_us)
             level = held_point[2] if held_point[2] is not None else _BOOLEAN_LEVELS.get(held_point[3])
             if level is not None and (weight := until_us - since_us if is_all_known else measure(since_us, until_us)):
                 if base is None:
                     base = level
                 weighted_total += (level - base) * weight
                 total_weight += weight
-            if until_us == end_us:
+            if point[0] >= end_us:
                 break
-            since_us, code, number, _ = held_point = point
+            since_us, code, number, text = held_point = point
             point = next(points, _NO_POINT)
             count += code != NO_VALUE_TYPE
             if number is None:
-                continue
+                if text is None or text >= QUOTED_NUMBERS_END or (number := parse_quoted_number(text)) is None:
+                    continue
+                held_point = (since_us, code, number, text)
             number_count += 1
             total += number
             if minimum is None or maximum is None:
@@ -136,14 +150,11 @@ class SeriesScan:
                 minimum = number
             elif number > maximum:
                 maximum = number
-            if last_number is None:
-                last_number = self._find_earlier_number()
-            if last_number is not None:
-                increase += number if 0 <= number < last_number * _RESET_RATIO else number - last_number
-            last_number = number
-        self._next_point, self._held_point, self._last_number = point, held_point, last_number
+            last = number
+        self._next_point = point
+        self._held_point = held_point
         weighted_mean = None if base is None else base + weighted_total / total_weight
         if first is None:
             return Summary(count, weighted_mean=weighted_mean)
         mean = total / number_count if number_count else None
-        return Summary(count, minimum, maximum, mean, total, first, last_number, increase, weighted_mean)
+        return Summary(count, minimum, maximum, mean, total, first, last, weighted_mean)

@@ -12,7 +12,9 @@ AGGREGATES: Final = {
     "sum": "the sum of the numbers",
     "first": "the first number",
     "last": "the last number",
-    "increase": "the growth of a meter, across resets",
+    "increase": "the growth of a meter, across resets and without dropouts",
+    "difference": "the net change of a meter that can run backward",
+    "resets": "the number of resets that increase assumes",
     "weighted_mean": "the mean by how long each value held, with booleans as 0 and 1",
 }
 DEFAULT_AGGREGATES: Final = ("count", "min", "max", "mean")
@@ -20,5 +22,5 @@ DEFAULT_AGGREGATES: Final = ("count", "min", "max", "mean")
 COMBINATIONS: Final = ("sum", "mean", "min", "max")
 # The column with the number of combined series.
 SERIES_COLUMN: Final = "series"
-# A label cannot have one of these names, so that clients can tell a column's type from its name.
-RESERVED_COLUMNS: Final = frozenset({"time", "value", "text", SERIES_COLUMN, *AGGREGATES})
+# A label cannot have one of these names, nor that of a selected aggregate. Labels had two of the names first.
+RESERVED_COLUMNS: Final = frozenset({"time", "value", "text", SERIES_COLUMN, *AGGREGATES}) - {"difference", "resets"}

@@ -90,6 +90,9 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
 )
 @click.option("--fill", type=click.Choice(["previous"]), help="Carry the last earlier value into each interval.")
 @click.option(
+    "--max-hold", metavar="DURATION", help="Let a value hold at most this long, such as 2h, or none.  [the history's]"
+)
+@click.option(
     "--keys",
     metavar="SELECT",
     help="Select the keys in this query's columns that are named like the key's variables. Other columns are labels.",

@@ -209,6 +209,7 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
                     f"default is {', '.join(DEFAULT_AGGREGATES)}.",
                 },
                 "fill": _string_schema("Carry the last earlier value into each interval.", enum=["previous"]),
+                "max_hold": _string_schema("The longest time for which a value holds, such as 2h, or none."),
                 "combine": _string_schema(
                     "Combine the aggregates of the keys that have the same labels.", enum=list(COMBINATIONS)
                 ),

@@ -34,7 +34,14 @@ ROWS_PER_DOWNLOADED_PAGE = 50_000
 _NAME_PATTERN = re.compile(r"[\w-]+")
 # A request without a key would select all keys.
 _UNUSED_KEY = NamedNode("urn:triplewire:empty-list")
-_PARAMETER_BY_OPTION = {"start": "from", "end": "to", "last": "last", "at": "at", "every": "every"}
+_PARAMETER_BY_OPTION = {
+    "start": "from",
+    "end": "to",
+    "last": "last",
+    "at": "at",
+    "every": "every",
+    "max_hold": "max_hold",
+}
 _OPEN_END = ".."
 
 
@@ -86,6 +93,7 @@ class PointOptions(TypedDict, total=False):
     align: str | None
     aggregates: Iterable[str] | str | None
     fill: str | None
+    max_hold: timedelta | str | None
     keys: str | None
     combine: str | None
     order: str | None

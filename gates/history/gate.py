@@ -79,7 +79,7 @@ class HistoryGate:
     async def _read_history(
         self, history: History, parameters: UrlParameters, request: HttpRequest
     ) -> UnencodedHttpReply:
-        selection = parse_selection(parameters, history.definition.key_variables)
+        selection = parse_selection(parameters, history.definition.key_variables, history.definition.max_hold_us)
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
         if (sparql := parameters.get_single("keys")) is not None:
@@ -125,7 +125,7 @@ def _list_histories(
 def _read_rows(
     history: History, selection: Selection, keys_tsv: bytes | None, format_: ResponseFormat, deadline: ReadDeadline
 ) -> UnencodedHttpReply:
-    key_table = None if keys_tsv is None else KeyTable(keys_tsv, history.definition)
+    key_table = None if keys_tsv is None else KeyTable(keys_tsv, history.definition, selection.aggregates)
     with open_snapshot(history, deadline) as snapshot:
         page = PageReader(history, snapshot, selection, key_table).read()
     headers = [("Vary", "Accept"), _NO_STORE_HEADER, (CURSOR_HEADER, page.cursor)]

@@ -8,9 +8,10 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from triplewire.broker.durations import Duration, parse_duration
+from triplewire.broker.durations import Duration, parse_duration, parse_duration_ns
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.history.intervals import DAY_US, FIRST_MONDAY, FixedIntervals, Intervals, Months, PartsOfDays
+from triplewire.broker.history.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
 from triplewire.broker.history.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
@@ -27,7 +28,7 @@ _CONFLICTS = (
 _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
 _TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
 # These change when a point is added to an earlier interval.
-_LOOKING_BACK_AGGREGATES = frozenset({"increase", "weighted_mean"})
+_LOOKING_BACK_AGGREGATES = METER_AGGREGATES | {"weighted_mean"}
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
 # In a URL, a + that is not escaped stands for a space. So a space before an offset without a sign is its plus sign.
 _SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
@@ -46,8 +47,10 @@ def choose_format(parameters: UrlParameters, accept: str | None) -> ResponseForm
     return _FORMATS_BY_NAME[name]
 
 
-def parse_selection(parameters: UrlParameters, key_variables: Sequence[str]) -> Selection:
-    """Parse the parameters of a read, for a history whose key has the variables `key_variables`."""
+def parse_selection(
+    parameters: UrlParameters, key_variables: Sequence[str], max_hold_us: int | None = None
+) -> Selection:
+    """Parse the parameters of a read, given the variables of the history's key and its own `max_hold`."""
     for first, second in _CONFLICTS:
         if first in parameters and second in parameters:
             raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
@@ -69,6 +72,7 @@ def parse_selection(parameters: UrlParameters, key_variables: Sequence[str]) -> 
         aggregates=_parse_aggregates(parameters) or (() if intervals is None else DEFAULT_AGGREGATES),
         intervals=intervals,
         fill=_parse_choice(parameters, "fill", ["previous"]) is not None,
+        max_hold_us=_parse_max_hold(parameters.get_single("max_hold"), max_hold_us),
         combination=_parse_choice(parameters, "combine", COMBINATIONS),
         is_ordered_by_time=_parse_choice(parameters, "order", ["key", "time"]) == "time",
         limit=_parse_count(parameters, "limit", MAX_ROWS),
@@ -91,8 +95,8 @@ def _check_selection(selection: Selection) -> None:
         or (selection.aggregates and selection.intervals is None)
     ):
         raise MalformedRequest(
-            "the parameter after excludes fill, combine, increase, weighted_mean, and aggregates without every; "
-            "repeat the request with the start of the last interval as from"
+            "the parameter after excludes fill, combine, increase, difference, resets, weighted_mean, and aggregates "
+            "without every; repeat the request with the start of the last interval as from"
         )
 
 
@@ -194,6 +198,17 @@ def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | Non
     if length_us % DAY_US:
         raise _invalid("every", text, "whole days or less than a day with align=calendar")
     return FixedIntervals(length_us, zone, 0 if length_us % (7 * DAY_US) else FIRST_MONDAY)
+
+
+def _parse_max_hold(text: str | None, default_us: int | None) -> int | None:
+    if text is None:
+        return default_us
+    if text == "none":
+        return None
+    duration_ns = parse_duration_ns(text) if len(text) <= _MAX_DURATION_CHARS else None
+    if duration_ns is None or duration_ns < 1000:
+        raise _invalid("max_hold", text, "a positive duration of a fixed length such as 2h or P1D, or none")
+    return duration_ns // 1000
 
 
 def _parse_page_start(token: str | None) -> PageStart | None:

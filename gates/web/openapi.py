@@ -265,7 +265,7 @@ def _describe_histories() -> OpenApiObject:
     }
     schemas: dict[str, OpenApiObject] = {
         "key": key_parameter["schema"],
-        **dict.fromkeys(("keys", "from", "to", "at", "every", "timezone", "page", "after"), _STRING_SCHEMA),
+        **dict.fromkeys(("keys", "from", "to", "at", "every", "max_hold", "timezone", "page", "after"), _STRING_SCHEMA),
         **{name: {"type": "integer", "minimum": 1} for name in ("last", "limit")},
         **{name: {"type": "string", "enum": values} for name, values in choices.items()},
         "aggregates": {"type": "array", "items": {"type": "string", "enum": list(AGGREGATES)}},

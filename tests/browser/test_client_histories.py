@@ -98,8 +98,9 @@ def test_keys_query_groups_the_aggregates(run):
       const options = { keys, every: "1w", align: "calendar", aggregates: ["increase", "last"], fill: "previous" };
       const rows = await broker.points("observations", { ...options, to: hour(48), combine: "sum", order: "time" });
       assert.deepEqual(rows, [
-        { group: 1, time: hour(-120), series: 1, increase: 47, last: 47.5 },
-        { group: 2, time: hour(-120), series: 2, increase: 94, last: 95 },
+        { group: 1, time: hour(-120), series: 1, increase: 48, last: 47.5 },
+        { group: 2, time: hour(-120), series: 2, increase: 96, last: 95 },
       ]);
+      assert.deepEqual(await broker.points("observations", { ...options, from: hour(100), maxHold: 60_000 }), []);
       assert.equal((await broker.points("observations", { keys: `SELECT (<${EX}bulk> AS ?s) {}` })).length, bulkCount);
     """)

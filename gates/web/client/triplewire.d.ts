@@ -185,6 +185,8 @@ export interface PointOptions {
   aggregates?: readonly string[];
   /** Carry the last earlier value into each interval, or into the period. */
   fill?: "previous";
+  /** The longest time for which a value holds: milliseconds, a duration, or "none". The default is the history's. */
+  maxHold?: number | string;
   /** A SELECT. Its columns that are named like the key's variables choose the keys, and the others label the rows. */
   keys?: string;
   /** Combine the aggregates of the keys that have the same labels. */

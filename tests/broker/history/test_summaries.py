@@ -1,7 +1,7 @@
 """A seeded comparison of all aggregates, intervals and combinations with pandas.
 
 All times are multiples of a quarter of an hour. So pandas can expand each series to a row for each quarter, in which a
-mean by time is a plain mean.
+mean by time is a plain mean. `test_meter_steps.py` covers `increase` and `resets`, which are summed like `difference`.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ INTERVALS = [None, "45m", "PT1H", "7h", "1d", "P2D", "P1W", "P14D", "P1M", "P3M"
 FLOORS = {"meter": [1], "reading": [1, 2], "switch": [2], "mixed": [2, 3], "sparse": [3]}
 KEYS_QUERY = f"SELECT ?s ?floor {{ ?s <{EX}in> ?zone ; <{EX}floor> ?floor ; <{EX}tag> ?tag VALUES ?zone {{ '%s' }} }}"
 REMOVED = None
+NAMES = [name for name in AGGREGATES if name not in {"increase", "resets"}]
 
 
 @cache
@@ -50,7 +51,7 @@ def draw_points(zone, kind):
     for quarter in sorted(rng.sample(range(QUARTER_COUNT), 8 if kind == "sparse" else 150)):
         meter = rng.choices([meter + rng.randint(0, 40), meter * 15 // 16, rng.randint(0, 5)], [20, 1, 1])[0]
         number = rng.randint(-80, 80) / 4
-        choices = {"meter": [float(meter)], "switch": [True, False], "mixed": [number, number, True, "off"]}
+        choices = {"meter": [float(meter)], "switch": [True, False], "mixed": [number, number, True, "off", "2.5"]}
         points[quarter] = REMOVED if rng.random() < 0.1 else rng.choice(choices.get(kind, [number]))
     return points
 
@@ -95,20 +96,20 @@ def broker(tmp_path_factory):
 
 
 @cache
-def expand(zone):
+def expand(zone, hold_quarters):
     """Return a row for each sensor and quarter, with the point at its start and the value that holds during it."""
     frames = []
     for kind in FLOORS:
         points = pd.Series(draw_points(zone, kind), dtype=object)
+        points[points == "2.5"] = 2.5
         numbers = points.map(lambda value: value if isinstance(value, float) else np.nan).astype(float)
         levels = points.map(lambda value: float(value) if isinstance(value, float | bool) else np.nan)
-        earlier = numbers.dropna().shift()
-        is_reset = (numbers.dropna() >= 0) & (numbers.dropna() < 0.9 * earlier)
-        steps = (numbers.dropna() - earlier).mask(is_reset, numbers).fillna(0)
-        columns = {"is_point": 1.0, "is_value": points.notna().astype(float), "number": numbers, "step": steps}
+        columns = {"is_point": 1.0, "is_value": points.notna().astype(float), "number": numbers}
         frame = pd.DataFrame(columns).reindex(range(QUARTER_COUNT))
+        frame["step"] = numbers.dropna().diff().reindex(frame.index).shift(-1)
+        frame["shared_step"] = frame["number"].interpolate(limit_area="inside").diff().shift(-1)
         carried = pd.DataFrame({"holds": frame["is_value"].dropna(), "held_number": numbers, "level": levels})
-        carried = carried.reindex(range(QUARTER_COUNT), method="ffill")
+        carried = carried.reindex(range(QUARTER_COUNT), method="ffill", tolerance=(hold_quarters or QUARTER_COUNT) - 1)
         for start, end in GAPS:
             carried.iloc[start:end] = np.nan
         frames.append(frame.join(carried).assign(key=EX + name_sensor(zone, kind), kind=kind))
@@ -136,7 +137,7 @@ def find_starts(zone, every, is_aligned):
     return localize(local.to_period({"P1M": "M", "P3M": "Q", "1y": "Y"}[every]).start_time).asi8
 
 
-def aggregate(rows, fill):
+def aggregate(rows, fill, hold_quarters):
     """Return all aggregates of each sensor and interval."""
     rows = rows.assign(seen=rows["number"].fillna(rows["held_number"]) if fill else rows["number"])
     result = rows.groupby(["key", "kind", "time"]).agg(
@@ -144,32 +145,36 @@ def aggregate(rows, fill):
         count=("is_value", "sum"),
         mean=("number", "mean"),
         sum=("number", "sum"),
-        increase=("step", "sum"),
+        difference=("shared_step" if fill else "step", "sum"),
+        steps=("shared_step" if fill else "step", "count"),
         weighted_mean=("level", "mean"),
         points=("is_point", "sum"),
         holds=("holds", "sum"),
     )
-    result.loc[result["min"].isna(), ["sum", "increase"]] = np.nan
-    return result[(result["points"] > 0) | (fill & (result["holds"] > 0))].reset_index()
+    result.loc[result["min"].isna(), "sum"] = np.nan
+    result.loc[(result["steps"] == 0) & (result["min"].isna() | bool(fill and hold_quarters)), "difference"] = np.nan
+    return result.assign(has_value=(result["points"] > 0) | (fill & (result["holds"] > 0))).reset_index()
 
 
 def draw_request(rng, number):
     """Return parameters, and the rows that pandas computes for them."""
     zone, every = list(FIRST_DAYS)[number % len(FIRST_DAYS)], INTERVALS[number % len(INTERVALS)]
     quarters = list_quarters(zone)
-    names = rng.choice([list(AGGREGATES), list(AGGREGATES), ["sum", "count", "min", "max", "mean"], ["increase"]])
+    names = rng.choice([NAMES, NAMES, ["sum", "count", "min", "max", "mean"], ["difference"]])
+    hold_quarters = rng.choice([None, None, 3, 40])
     fill, is_aligned, combination = (
         rng.random() < 0.5,
         rng.random() < 0.5,
         rng.choice([*COMBINATIONS, None, None, None]),
     )
     start, end = rng.choice([0, rng.randrange(1000)]), rng.randrange(1200, QUARTER_COUNT)
-    rows = expand(zone).query(f"{start} <= quarter < {end}")
+    rows = expand(zone, hold_quarters).query(f"{start} <= quarter < {end}")
     if every is None:
         times = quarters.asi8[start or rows.dropna(subset="is_point")["quarter"].min()]
     else:
         times = find_starts(zone, every, is_aligned)[rows["quarter"]]
-    expected = aggregate(rows.assign(time=times), fill)
+    expected = aggregate(rows.assign(time=times), fill, hold_quarters)
+    expected = expected[expected["has_value"] | (("difference" in names) & (expected["steps"] > 0))]
     expected = expected.assign(floor=expected["kind"].map(FLOORS)).explode("floor")
     if combination is None:
         expected = expected.sort_values(["key", "time", "floor"])[["key", "floor", "time", *names]]
@@ -187,6 +192,7 @@ def draw_request(rng, number):
         "align": "calendar" if is_aligned else None,
         "aggregates": ",".join(names),
         "fill": "previous" if fill else None,
+        "max_hold": hold_quarters and f"{15 * hold_quarters}m",
         "combine": combination,
         "order": order,
         "limit": None if order or combination else max(2, len(expected) // 3),

@@ -182,8 +182,8 @@ def test_groups_are_combined_in_calendar_weeks(recording, open_client):
 
     first, second = (datetime(2020, 3, day, tzinfo=UTC) for day in (23, 30))
     assert to_tuples(rows) == [
-        (1, first, 1, 47, 48),
-        (2, first, 2, 94, 96),
-        (1, second, 1, 24, 24),
-        (2, second, 2, 48, 48),
+        (1, first, 1, 48, 48),
+        (2, first, 2, 96, 96),
+        (1, second, 1, 23, 24),
+        (2, second, 2, 46, 48),
     ]

@@ -15,6 +15,7 @@ const POINT_OPTIONS = [
   "align",
   "aggregates",
   "fill",
+  "maxHold",
   "keys",
   "combine",
   "order",
@@ -63,6 +64,7 @@ export async function fetchPoints(request, toRow, name, options) {
 }
 
 const parseTime = text => (text && text !== ".." ? new Date(text) : null);
+const serializeDuration = value => (typeof value === "number" ? `PT${value / 1000}S` : value);
 const parsePeriod = (from, to) => ({ from: parseTime(from), to: parseTime(to) });
 
 /** Write one key of a history, or several. A string is bare text, which matches an IRI or a literal. */
@@ -84,7 +86,8 @@ function serializePointOption([name, value]) {
     );
   }
   if (name === "aggregates" && typeof value !== "string") return [[name, [...value].join(",")]];
-  if (name === "every" && typeof value === "number") return [[name, `PT${value / 1000}S`]];
+  if (name === "every") return [[name, serializeDuration(value)]];
+  if (name === "maxHold") return [["max_hold", serializeDuration(value)]];
   // The term of a point's time has the microseconds that its Date lacks.
   return [[name, value instanceof Date ? serializeTerm(value).split('"')[1] : value]];
 }
