@@ -1,13 +1,13 @@
 """Fast path for small SELECT queries, which the dataflow's rules answer on the event loop.
 
-Theory of operation. Applications repeat a few queries with other constants. The first query of a kind is validated and
-planned like a subscription, for the graphs that its client may read, and its rules are compiled. Each further one is
-only split into its shape and its constants, and costs a few index lookups, without a parser or a reader process.
-Plain joins take a still shorter way if the client may read all graphs (`store/prepared_queries.py`).
+Theory of operation. Applications repeat a few queries with different constants. A query's text without its constants
+is its *shape*. The first query of a shape is validated and planned like a subscription, for the graphs that its client
+may read, and its rules are compiled. Later queries that share the plan cost a few index lookups, without a parser or a
+reader process. Plain joins take an even faster path if the client may read all graphs (`store/prepared_queries.py`).
 
-All work is bounded, because other clients wait meanwhile. Only simple queries are compiled, and only in a small share
-of the time. A query that exceeds a bound takes the general path, and so do the next ones of its kind for a while. This
-path refuses nothing: the general path also reports all errors.
+All work is bounded, because other clients wait meanwhile. Only simple queries are compiled, and compiling may take only
+a small fraction of the time. A query that exceeds a bound falls back to the general path, where Oxigraph evaluates it.
+So do similar queries during a cooldown. The fast path reports no errors: an invalid query falls back too.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from triplewire.spu.instances import ParameterValue
 _MAX_COMPILED_QUERIES = 256
 _MAX_PATTERNS = 16
 _COMPILABLE_LIMITS = LimitsConfig(joins=_MAX_PATTERNS, operators=32, nesting=8)
-_COMPILING_SHARE, _COMPILING_PERIOD_S = 0.05, 5.0
+_COMPILE_TIME_FRACTION, _COMPILE_WINDOW_S = 0.05, 5.0
 _MAX_RESULT_BYTES = 512 * 1024
-_JSON_BYTES_PER_TERM = 100  # besides its value
+_JSON_OVERHEAD_BYTES_PER_TERM = 100
 
 
 class SmallQueryEvaluator:
@@ -85,11 +85,11 @@ class SmallQueryEvaluator:
         shaped = split_into_shape_and_constants(query.sparql, self._prologue)
         if shaped is None:
             return None
-        shape, texts = shaped
-        if any(map("".join(texts).__contains__, JENA_EXTENSION_IRI_SUBSTRINGS)):  # the guard may refuse them
+        shape, constants = shaped
+        if any(map("".join(constants).__contains__, JENA_EXTENSION_IRI_SUBSTRINGS)):  # the guard may refuse them
             return None
         try:
-            cached = self._compiled.get(query, shape, texts)
+            cached = self._compiled.get(query, shape, constants)
         except UnsupportedQuery:
             return None
         return self._try_compile_and_run(query, shape) if cached is None else self._try_run(query, *cached)
@@ -105,8 +105,8 @@ class SmallQueryEvaluator:
             self._cooldowns.start(shape)
             return None
         finally:
-            pause_s = (time.thread_time() - started_at) / _COMPILING_SHARE
-            self._may_compile_at = max(self._may_compile_at, now - _COMPILING_PERIOD_S) + pause_s
+            pause_s = (time.thread_time() - started_at) / _COMPILE_TIME_FRACTION
+            self._may_compile_at = max(self._may_compile_at, now - _COMPILE_WINDOW_S) + pause_s
 
     def _compile(self, query: Query) -> tuple[CompiledSelect, tuple[ParameterValue, ...]]:
         check_query_limits(query.sparql, _COMPILABLE_LIMITS)
@@ -130,11 +130,11 @@ class SmallQueryEvaluator:
 
 
 def _is_within_size(results: Bindings, max_bytes: int) -> bool:
-    """Check the estimated size of results in JSON."""
+    """Check that the estimated size of the results in JSON is at most `max_bytes`."""
     size = 0
     for row in results.rows:
         for term in row:
-            size += _JSON_BYTES_PER_TERM + len(str(term))
+            size += _JSON_OVERHEAD_BYTES_PER_TERM + len(str(term))
         if size > max_bytes:
             return False
     return True

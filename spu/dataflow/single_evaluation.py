@@ -1,8 +1,8 @@
-"""The evaluation of a SELECT by its rules, once and without a subscription.
+"""The evaluation of a SELECT by its dataflow rules, once and without a subscription.
 
 The same query goes to Oxigraph whenever the rules decline it, and a client must not notice which of them has answered.
-Two pages of a list could otherwise repeat or skip rows. So the rules decline whatever SPARQL leaves to choice: SAMPLE,
-GROUP_CONCAT, and a LIMIT or OFFSET that cuts through rows without a definite order.
+Two pages of a list could otherwise repeat or skip rows. So the rules decline whatever SPARQL leaves to the
+implementation: SAMPLE, GROUP_CONCAT, and a LIMIT or OFFSET that selects among unordered or tied rows.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from .run import Run
 
 _MAX_STEPS = 3000
 _MAX_CPU_S = 0.05  # steps can be slow, as with very long literals
-_CHOOSING_AGGREGATES = frozenset({"SAMPLE", "GROUP_CONCAT"})
+_NONDETERMINISTIC_AGGREGATES = frozenset({"SAMPLE", "GROUP_CONCAT"})
 
 
 class CompiledSelect:
@@ -51,13 +51,13 @@ class CompiledSelect:
             raise UnsupportedQuery("the query needs the store")
         self._plan = plan
         self._columns = instance.column_names
-        self._is_ranking = (
+        self._ends_with_ranking = (
             has_operator_as_output(plan) and isinstance(plan.stages[-1], RankingStage) and select.has_limit_or_offset
         )
-        self._sort_keys = [] if self._is_ranking else select.order_by
-        self._lookups = _LookupsOnly(_refuse)
+        self._sort_keys = [] if self._ends_with_ranking else select.order_by
+        self._dataset = _LookupOnlyView(_decline)
         self._network = Network(DataflowLimits(_MAX_STEPS, _MAX_STEPS, _MAX_STEPS, _MAX_STEPS), WriteBudget(_MAX_CPU_S))
-        self._network.connect(self._lookups)
+        self._network.connect(self._dataset)
         parameters = ParameterTable(instance.parameter_values)
         parameters.common_values.clear()  # so that no value is compiled into the rules
         self._program = Program(plan, parameters, self._network.acquire_tables(plan), analyze, _MAX_STEPS)
@@ -65,36 +65,36 @@ class CompiledSelect:
             raise UnsupportedQuery("the query reads a whole class or predicate")
 
     def evaluate(self, query: Query, values: tuple[ParameterValue, ...], match_quads: QuadMatcher) -> Bindings:
-        """Return the results of the query with these parameter values. Raise BrokerError if Oxigraph must do it."""
+        """Return the query's results for these parameter values. Raise BrokerError to fall back to Oxigraph."""
         budget = self._network.budget
         budget.restart(_MAX_STEPS)
-        self._lookups.match_quads = match_quads
+        self._dataset.match_quads = match_quads
         try:
-            rows = self._find_rows(query, ParameterRow(values), Run.start(self._lookups, budget))
+            rows = self._find_rows(query, ParameterRow(values), Run.start(self._dataset, budget))
         finally:
             self._network.clear_caches()
-            self._lookups.match_quads = _refuse  # it would keep a replaced store in memory
+            self._dataset.match_quads = _decline  # it would keep a replaced store in memory
         results = Bindings(self._columns, tuple(rows))
-        return (sort_by_columns(results, self._sort_keys) or _refuse()) if self._sort_keys else results
+        return (sort_by_columns(results, self._sort_keys) or _decline()) if self._sort_keys else results
 
     def _find_rows(self, query: Query, instance: ParameterRow, run: Run) -> Iterable[Row]:
         if not self._plan.stages:
             return [row for row, count in self._program.evaluate(-1, instance, run) for _ in range(count)]
         state = self._program.create_state(query, instance, run, use_store=False)
-        for number, stage in enumerate(self._plan.stages):
-            if isinstance(stage, RankingStage | SliceStage) and not self._is_definite(
-                number, stage.window, instance, run
+        for rule_index, stage in enumerate(self._plan.stages):
+            if isinstance(stage, RankingStage | SliceStage) and not self._is_deterministic(
+                rule_index, stage.window, instance, run
             ):
-                _refuse()
-        if self._is_ranking and isinstance(ranking := state.operators[-1], RankingOperator):
+                _decline()
+        if self._ends_with_ranking and isinstance(ranking := state.operators[-1], RankingOperator):
             return ranking.ordered_rows
         return state.results.find((), ())
 
-    def _is_definite(self, number: int, window: WindowSpec, instance: ParameterRow, run: Run) -> bool:
-        """Check that SPARQL allows only one choice of the rows of rule `number` that are in a window."""
+    def _is_deterministic(self, rule_index: int, window: WindowSpec, instance: ParameterRow, run: Run) -> bool:
+        """Check that SPARQL determines which of a rule's rows the LIMIT and OFFSET of `window` select."""
         key_count = len(window.descending)
         limit = None if key_count else RowLimit(window.end + 1, window.is_distinct)
-        rows = self._program.evaluate(number, instance, run, limit=limit)
+        rows = self._program.evaluate(rule_index, instance, run, limit=limit)
         if not window.start and sum(1 if window.is_distinct else count for _, count in rows) <= window.end:
             return True
         try:
@@ -105,18 +105,18 @@ class CompiledSelect:
 
 def _is_supported(node: tree.TreeNode, query: tree.Select) -> bool:
     if isinstance(node, tree.FunctionCall):
-        return is_cheap_function(node.name) and node.name not in _CHOOSING_AGGREGATES
+        return is_cheap_function(node.name) and node.name not in _NONDETERMINISTIC_AGGREGATES
     # In Oxigraph the order of a sub-SELECT survives, and applications rely on it.
     return not isinstance(node, tree.Select) or not node.order_by or bool(query.order_by)
 
 
-def _refuse(*_: object) -> NoReturn:
+def _decline(*_: object) -> NoReturn:
     raise CannotRunOnCore("only the store can evaluate the query")
 
 
 @dataclass(slots=True)
-class _LookupsOnly:
-    """A `DatasetView` that evaluates no queries."""
+class _LookupOnlyView:
+    """A `DatasetView` that matches quads, and declines to evaluate queries."""
 
     match_quads: QuadMatcher
     now_ns: int = 0
@@ -127,4 +127,4 @@ class _LookupsOnly:
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:
-        _refuse()
+        _decline()

@@ -1,8 +1,8 @@
 """Triple patterns as a chain of LATERAL, which fixes the order of their lookups.
 
-This is exact, because the solutions of a triple pattern that agree with a row are those found with the row's terms
-filled in. Two kinds of path are exceptions, and keep their place: a path of length zero whose ends may not be nodes of
-the graph, and a path whose number of matches depends on whether its ends are bound.
+A chain preserves the results: joining a row with a triple pattern equals matching the pattern with the row's terms
+filled in. Two kinds of path are exceptions, and keep their place: a zero-length path whose *ends* (subject and object)
+may not be nodes of the graph, and a path whose number of matches depends on whether its ends are bound.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def split_into_components(triples: Iterable[Triple], bound: AbstractSet[str] = f
 
 
 def can_look_up(triples: Sequence[Triple], known: AbstractSet[str]) -> bool:
-    """Check that patterns use a known variable, and that such a variable or a constant subject leads to each."""
+    """Check that the patterns use a known variable, and that each is connected to one or to a constant subject."""
     return any(end in known for triple in triples for end in triple[::2]) and all(
         any(isinstance(subject, Constant) or subject in known or object_ in known for subject, _, object_ in component)
         for component in split_into_components(triples, known)
@@ -92,7 +92,7 @@ def format_chain(
 
 
 def _estimate_selectivity(triple: Triple, bound: set[str], nodes: set[SubjectOrObject]) -> float:
-    """Estimate how selective a pattern is when `bound` have values. Other patterns require quads with `nodes`."""
+    """Estimate a pattern's selectivity, given the `bound` variables and the `nodes` from `find_graph_nodes`."""
     path = triple[1]
     if not path_always_matches_quad(path) and nodes.isdisjoint(triple[::2]):
         return -1  # last, when its ends are known to be nodes of the graph

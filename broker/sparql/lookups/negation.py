@@ -1,4 +1,7 @@
-"""The negation of SPARQL 1.0, for which Oxigraph computes all solutions of an OPTIONAL only to drop the row."""
+"""The rewrite of SPARQL 1.0's negation idiom, OPTIONAL with `!BOUND`, as NOT EXISTS.
+
+Oxigraph would compute all solutions of the OPTIONAL only to drop the row. NOT EXISTS stops at the first solution.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,7 @@ def _is_equivalent_to_not_exists(
             mentioned |= element.expression.variables
         else:
             return False
-    private = (bound_inside | mentioned) - bound_before
+    local_variables = (bound_inside | mentioned) - bound_before
     spans = (
         (optional.keyword_offset, optional.group_pattern.end_offset),
         (condition.start_offset, condition.end_offset),
@@ -84,5 +87,5 @@ def _is_equivalent_to_not_exists(
     return name in bound_inside - bound_before and all(
         any(start <= token.start_offset < end for start, end in spans)
         for token in parsed.variable_tokens
-        if token.text[1:] in private
+        if token.text[1:] in local_variables
     )

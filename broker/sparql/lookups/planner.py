@@ -1,4 +1,4 @@
-"""The walk through a query that decides where its patterns become lookups. The package's docstring has the terms."""
+"""The planner that decides which patterns of a query become lookups. The package's docstring defines the terms."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from .negation import rewrite_negations
 from .rarest_constant import format_candidates
 from .scopes import can_lift, list_inner_groups
 from .seeds import find_seed
-from .starts import Starts, list_joined_triples
+from .starts import StartPatterns, list_joined_triples
 
 # Beyond this, the nested LATERALs could take Oxigraph longer to plan than the guard allows for the original text.
 _MAX_ELEMENTS_FOR_LIFTING = 100
@@ -60,13 +60,13 @@ class JoinOrderedQuery(NamedTuple):
 
 
 def rewrite_for_lookups(parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, *, merges_graphs: bool) -> None:
-    """Rewrite a query so that its joins start from what is known. Call this before all other rewrites.
+    """Rewrite a query so that its joins start from known variables. Call this before all other rewrites.
 
     `merges_graphs` says that the default graph is the merge of several graphs. The caller must pass the resulting text
     to `rarest_constant.choose_candidates`.
     """
     if _can_rewrite(parsed):
-        _LookupPlanner(parsed, rewriter, merges_graphs=merges_graphs).plan_select(parsed.syntax_tree, _Scope())
+        _LookupPlanner(parsed, rewriter, merges_graphs=merges_graphs).plan_select(parsed.syntax_tree, _GroupContext())
 
 
 def rewrite_for_given_variables(parsed: ParsedSparql[Select], given: Collection[str]) -> JoinOrderedQuery | None:
@@ -79,7 +79,7 @@ def rewrite_for_given_variables(parsed: ParsedSparql[Select], given: Collection[
     select = parsed.syntax_tree
     rewriter = SparqlTextRewriter(parsed)
     planner = _LookupPlanner(parsed, rewriter)
-    planner.plan_select(select, _Scope(frozenset(given)))
+    planner.plan_select(select, _GroupContext(frozenset(given)))
     rewriter.enclose_content(select.written_where, "LATERAL {", "}")
     return JoinOrderedQuery(rewriter.text(), planner.values_block_variables.isdisjoint(given))
 
@@ -107,42 +107,43 @@ def _allows_lifting(select: Select) -> bool:
     return element_count <= _MAX_ELEMENTS_FOR_LIFTING
 
 
-class _Scope(NamedTuple):
+class _GroupContext(NamedTuple):
     """The circumstances in which a group is evaluated.
 
     Attributes:
         given: The variables that have values from outside, or None if the group is evaluated on its own.
-        starts: In that case, the starts. None if Oxigraph may itself evaluate the group for each outer solution.
+        starts: The start patterns of a group that is evaluated on its own. None if variables are given, if the query
+            allows no lifting, or if Oxigraph may itself evaluate the group for each outer solution.
         is_in_exists: Whether only the existence of a solution matters.
         is_in_variable_graph: Whether the group is inside `GRAPH ?g`.
-        shows_all_variables: Whether a new or a removed variable would change the results, as with `SELECT *`.
+        projects_all_variables: Whether a new or a removed variable would change the results, as with `SELECT *`.
     """
 
     given: frozenset[str] | None = None
-    starts: Starts | None = None
+    starts: StartPatterns | None = None
     is_in_exists: bool = False
     is_in_variable_graph: bool = False
-    shows_all_variables: bool = False
+    projects_all_variables: bool = False
 
 
 @dataclass(slots=True)
-class _Variables:
-    """The variables after some elements of a group.
+class _VariableState:
+    """The state of a group's variables after the elements that the planner has visited so far.
 
     Attributes:
-        possible: Those that the elements can bind.
-        bound: Those that are given, or that the elements usually bind.
-        known: Those whose values are worth looking up.
-        computed: Those from a BIND, which Oxigraph's planner takes for unbound.
+        in_scope: The variables that the elements can bind.
+        bound: The variables that are given, or that the elements usually bind.
+        known: The variables whose values are worth looking up.
+        computed: The variables from a BIND, which Oxigraph's optimizer treats as unbound.
     """
 
-    possible: set[str]
+    in_scope: set[str]
     bound: set[str]
     known: set[str]
     computed: set[str]
 
     def add_known(self, names: Collection[str]) -> None:
-        self.possible.update(names)
+        self.in_scope.update(names)
         self.bound.update(names)
         self.known.update(names)
 
@@ -167,60 +168,67 @@ class _LookupPlanner:
         names = unused_variable_names("blank", parsed.variable_names())
         self._variable_by_blank_node: dict[str, str] = defaultdict(lambda: f"?{next(names)}")
 
-    def plan_select(self, select: Select, scope: _Scope) -> set[str]:
+    def plan_select(self, select: Select, context: _GroupContext) -> set[str]:
         """Rewrite a query or a subquery, and return the variables that it binds."""
         where = select.written_where
         trailing = select.where.elements[1:] if select.has_trailing_values else []
         self.values_block_variables.update(*map(variables_in_scope, trailing))
-        inner = scope._replace(is_in_exists=False, shows_all_variables=select.star_text_span is not None)
+        inner = context._replace(is_in_exists=False, projects_all_variables=select.star_text_span is not None)
         # A trailing VALUES applies after grouping, and the workaround for merged graphs would drop its repeated rows.
-        movable = [] if select.is_aggregate or self._merges_graphs else trailing
-        bound = self._plan_group(where, self._find_starts(where, inner), movable).bound
+        movable_values = [] if select.is_aggregate or self._merges_graphs else trailing
+        bound = self._plan_group(where, self._add_starts(where, inner), movable_values).bound
         for expression in select.expressions_outside_where:
-            self._plan_expression(expression, scope, bound)
+            self._plan_expression(expression, context, bound)
         return {column.variable for column in select.columns} or bound
 
-    def _find_starts(self, group: GroupGraphPattern, scope: _Scope) -> _Scope:
-        """Return the scope for a group that is not joined with outer patterns."""
-        return scope._replace(starts=Starts(group) if scope.given is None and self._allows_lifting else None)
+    def _add_starts(self, group: GroupGraphPattern, context: _GroupContext) -> _GroupContext:
+        """Return the context for a group that is not joined with outer patterns."""
+        return context._replace(starts=StartPatterns(group) if context.given is None and self._allows_lifting else None)
 
-    def _plan_expression(self, expression: Expression, scope: _Scope, bound: AbstractSet[str]) -> None:
+    def _plan_expression(self, expression: Expression, context: _GroupContext, bound: AbstractSet[str]) -> None:
         for group in expression.exists_patterns:
-            self._plan_group(group, scope._replace(given=frozenset(bound), starts=None, is_in_exists=True))
+            self._plan_group(group, context._replace(given=frozenset(bound), starts=None, is_in_exists=True))
 
-    def _plan_group(self, group: GroupGraphPattern, scope: _Scope, trailing: Sequence[GroupElement] = ()) -> _Variables:
+    def _plan_group(
+        self, group: GroupGraphPattern, context: _GroupContext, trailing: Sequence[GroupElement] = ()
+    ) -> _VariableState:
         elements = group.elements
         offsets = [*group.element_start_offsets, group.end_offset - 1]
         spans = {id(element): (offsets[number], offsets[number + 1]) for number, element in enumerate(elements)}
-        if not (scope.shows_all_variables or scope.is_in_variable_graph):
+        if not (context.projects_all_variables or context.is_in_variable_graph):
             elements = rewrite_negations(elements, self._parsed, self._rewriter)
         filters = [element for element in elements if isinstance(element, Filter)]
         steps = _list_steps(elements)
-        variables = _Variables(set(), set(scope.given or ()), set(scope.given or ()), set())
+        variables = _VariableState(set(), set(context.given or ()), set(context.given or ()), set())
         for number, step in enumerate(steps):
             span = spans[id(step[0])]
             is_first = not number
-            if scope.starts is not None:
+            if context.starts is not None:
                 rest = [*(element for later in steps[number + 1 :] for element in later), *filters, *trailing]
-                is_first &= not self._insert_seed(span[0], step, rest, scope.starts, variables)
+                is_first &= not self._try_insert_seed(span[0], step, rest, context.starts, variables)
             if blocks := [element for element in step if isinstance(element, TriplesBlock)]:
-                self._plan_triples(blocks, scope, variables, is_first=is_first)
-            elif not is_first and self._should_lift(step[0], scope, variables):
+                self._plan_triples(blocks, context, variables, is_first=is_first)
+            elif not is_first and self._should_lift(step[0], context, variables):
                 self._rewriter.insert_between(span[0], "LATERAL {")
                 self._rewriter.insert_between(span[1], "}")
-                self._plan_element(step[0], scope._replace(given=frozenset(variables.bound), starts=None), variables)
+                self._plan_element(step[0], context._replace(given=frozenset(variables.bound), starts=None), variables)
             else:
-                self._plan_element(step[0], scope, variables)
-            variables.possible.update(*map(variables_in_scope, step))
+                self._plan_element(step[0], context, variables)
+            variables.in_scope.update(*map(variables_in_scope, step))
         for condition in filters:
-            self._plan_expression(condition.expression, scope, variables.bound)
+            self._plan_expression(condition.expression, context, variables.bound)
         return variables
 
-    def _insert_seed(
-        self, offset: int, step: list[GroupElement], rest: list[GroupElement], starts: Starts, variables: _Variables
+    def _try_insert_seed(
+        self,
+        offset: int,
+        step: list[GroupElement],
+        rest: list[GroupElement],
+        starts: StartPatterns,
+        variables: _VariableState,
     ) -> bool:
-        """Put a seed before a step that no earlier step leads to, and return whether there is one."""
-        if any(variables.possible & variables_in_scope(element) for element in step):
+        """Try to insert a seed before a step that shares no variable with earlier steps. Return True on success."""
+        if any(variables.in_scope & variables_in_scope(element) for element in step):
             return False
         rest = [
             item for item in rest if not (isinstance(item, Values) and item.start_offset in self._moved_block_offsets)
@@ -235,88 +243,92 @@ class _LookupPlanner:
         variables.add_known(seed.variables)
         return True
 
-    def _should_lift(self, element: GroupElement, scope: _Scope, variables: _Variables) -> bool:
-        if not self._allows_lifting or (scope.given is None and scope.starts is None):
+    def _should_lift(self, element: GroupElement, context: _GroupContext, variables: _VariableState) -> bool:
+        if not self._allows_lifting or (context.given is None and context.starts is None):
             return False
         match element:
             case OptionalPattern(GroupGraphPattern([TriplesBlock([(str(subject), PredicatePath(), _)])])):
-                if subject in variables.bound - variables.computed and not scope.is_in_exists:
+                if subject in variables.bound - variables.computed and not context.is_in_exists:
                     return False  # Oxigraph looks this up itself
-        return _has_only_lookups(element, variables.known) and can_lift(element, variables.possible)
+        return _has_only_lookups(element, variables.known) and can_lift(element, variables.in_scope)
 
-    def _plan_element(self, element: GroupElement, scope: _Scope, variables: _Variables) -> None:
-        """Rewrite the inside of an element other than triples, and add its variables."""
+    def _plan_element(self, element: GroupElement, context: _GroupContext, variables: _VariableState) -> None:
+        """Rewrite the inside of an element other than triples, and record its variables."""
         match element:
             case OptionalPattern(group):
-                if scope.given is not None and not scope.is_in_exists:
-                    scope = scope._replace(given=frozenset(variables.bound))
-                is_joined = scope.starts is None or bool(variables.possible & variables_in_scope(group))
-                inner = scope._replace(starts=None) if is_joined else self._find_starts(group, scope)
+                if context.given is not None and not context.is_in_exists:
+                    context = context._replace(given=frozenset(variables.bound))
+                is_joined = context.starts is None or bool(variables.in_scope & variables_in_scope(group))
+                inner = context._replace(starts=None) if is_joined else self._add_starts(group, context)
                 self._plan_group(group, inner)
             case Minus(group):
-                self._plan_group(group, self._find_starts(group, scope))
+                self._plan_group(group, self._add_starts(group, context))
             case UnionPattern() | NamedGraphPattern():
                 if isinstance(element, NamedGraphPattern):
-                    scope = scope._replace(is_in_variable_graph=isinstance(element.graph_name, str))
+                    context = context._replace(is_in_variable_graph=isinstance(element.graph_name, str))
                 if variables.known & list_variables(list_joined_triples([element])):
-                    scope = scope._replace(starts=None)
-                branches = [self._plan_group(group, scope) for group in list_inner_groups(element)]
+                    context = context._replace(starts=None)
+                branches = [self._plan_group(group, context) for group in list_inner_groups(element)]
                 variables.bound |= set.intersection(*[branch.bound for branch in branches])
                 variables.known |= set.intersection(*[branch.known for branch in branches])
                 variables.computed.update(*[branch.computed for branch in branches])
             case SubSelect(select):
-                self._plan_sub_select(select, scope, variables)
+                self._plan_sub_select(select, context, variables)
             case Bind(expression, name):
-                self._plan_expression(expression, scope, variables.bound)
+                self._plan_expression(expression, context, variables.bound)
                 variables.add_known({name})
                 variables.computed.add(name)
             case Values(names, always_bound):
                 self.values_block_variables |= names
                 variables.add_known(always_bound)
 
-    def _plan_sub_select(self, select: Select, scope: _Scope, variables: _Variables) -> None:
-        if scope.given is not None and not select.star_text_span:
+    def _plan_sub_select(self, select: Select, context: _GroupContext, variables: _VariableState) -> None:
+        if context.given is not None and not select.star_text_span:
             plain_columns = {column.variable for column in select.columns if column.expression is None}
-            scope = scope._replace(given=scope.given & plain_columns)
-        columns = self.plan_select(select, scope)
+            context = context._replace(given=context.given & plain_columns)
+        columns = self.plan_select(select, context)
         variables.bound |= columns
         if select.limit is not None:
             variables.known |= columns
 
     def _plan_triples(
-        self, blocks: list[TriplesBlock], scope: _Scope, variables: _Variables, *, is_first: bool
+        self, blocks: list[TriplesBlock], context: _GroupContext, variables: _VariableState, *, is_first: bool
     ) -> None:
-        """Rewrite triple patterns that only FILTERs separate, and add their variables."""
+        """Rewrite triple patterns that only FILTERs separate, and record their variables."""
         triples = list(list_joined_triples(blocks))
         nodes = find_graph_nodes(triples)
         if paths := [triple for triple in triples if may_match_absent_constant(triple, nodes)]:
             # The translation will put VALUES for their variables into the place of these patterns.
-            self.values_block_variables |= set() if scope.is_in_exists else list_variables(paths)
-        elif text := self._format_chains(triples, scope, variables, is_first=is_first):
+            self.values_block_variables |= set() if context.is_in_exists else list_variables(paths)
+        elif text := self._format_chains(triples, context, variables, is_first=is_first):
             replace_basic_graph_pattern(blocks, text, self._rewriter)
         for component in split_into_components(triples):
             names = list_variables(component)
-            starts = [triple for triple in component if triple in (scope.starts or ())]
+            starts = [triple for triple in component if triple in (context.starts or ())]
             if names.isdisjoint(variables.bound) and not self._merges_graphs:
                 self._rewriter.insert_between(blocks[0].start_offset, format_candidates(starts))
             if starts or names & variables.known:
                 variables.known |= names
             variables.bound |= names
 
-    def _format_chains(self, triples: list[Triple], scope: _Scope, variables: _Variables, *, is_first: bool) -> str:
+    def _format_chains(
+        self, triples: list[Triple], context: _GroupContext, variables: _VariableState, *, is_first: bool
+    ) -> str:
         """Write triple patterns as chains, or return an empty text if they are better left as they are."""
         is_lookup = self._allows_lifting and not is_first and can_look_up(triples, variables.known)
-        if scope.given is None and (scope.starts is None or not is_lookup):
+        if context.given is None and (context.starts is None or not is_lookup):
             return ""
         has_blank_nodes = any(name.startswith("_:") for name in list_variables(triples))
-        if has_blank_nodes and scope.shows_all_variables and not scope.is_in_exists:
+        if has_blank_nodes and context.projects_all_variables and not context.is_in_exists:
             return ""
-        if not can_chain(triples, variables.possible.difference(scope.given or ()), is_in_exists=scope.is_in_exists):
+        if not can_chain(
+            triples, variables.in_scope.difference(context.given or ()), is_in_exists=context.is_in_exists
+        ):
             return ""
         format_blank_node = self._variable_by_blank_node.__getitem__
         # EXISTS can test each component separately.
-        is_split = scope.is_in_exists and not is_lookup
-        components = split_into_components(triples, scope.given or set()) if is_split else [triples]
+        is_split = context.is_in_exists and not is_lookup
+        components = split_into_components(triples, context.given or set()) if is_split else [triples]
         if len(components) == len(triples) and not is_lookup:
             return ""
         if len(components) == 1:
@@ -339,7 +351,7 @@ def _list_steps(elements: Iterable[GroupElement]) -> list[list[GroupElement]]:
 
 
 def _has_only_lookups(parent: GroupElement, known: AbstractSet[str]) -> bool:
-    """Check that an element has inner groups, and that known variables lead to all their patterns in turn."""
+    """Check that an element has inner groups, and that lookups from `known` variables reach all their patterns."""
     groups = list_inner_groups(parent)
     for group in groups:
         names = set(known)

@@ -1,8 +1,9 @@
-"""The choice between starts that look alike, such as `?s :kind :meter ; :id "m7"`.
+"""The choice between start patterns that look equally selective, such as `?s :kind :meter ; :id "m7"`.
 
-Oxigraph takes the first of those. A translation serves all texts of its shape, so it cannot know the better one, and
-only lists the candidates before the patterns. For each evaluation, the list is then replaced by the candidate with the
-fewest matches. That pattern occurs twice afterwards, which changes no result.
+Oxigraph starts at the first pattern, although the better choice depends on the constants and the data. A translation
+is cached for all texts that differ only in their constants, so the choice takes two steps. `format_candidates` writes
+a list of the candidates, which is not valid SPARQL, before the patterns. For each evaluation, `choose_candidates`
+replaces the list by the candidate with the fewest matches. That pattern then occurs twice, which changes no result.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from triplewire.broker.sparql.tree import (
 )
 from triplewire.broker.sparql.workarounds.patterns import format_triple
 
-_BOUNDARY, _SEPARATOR = (f"<{placeholders.IRI_NAMESPACE}{name}>" for name in ("candidates", "or"))
+_LIST_DELIMITER, _SEPARATOR = (f"<{placeholders.IRI_NAMESPACE}{name}>" for name in ("candidates", "or"))
 
 
 def format_candidates(starts: Iterable[Triple]) -> str:
-    """Write the list of candidates among the starts of connected patterns, or nothing if there is no choice."""
+    """Write the start patterns of the form `?s :p :o` as a list, or return an empty text if there is no choice."""
     texts = [format_triple(triple, str) for triple in starts if _is_candidate(triple)]
-    return f"{_BOUNDARY}{_SEPARATOR.join(texts)}{_BOUNDARY}" if len(texts) > 1 else ""
+    return f"{_LIST_DELIMITER}{_SEPARATOR.join(texts)}{_LIST_DELIMITER}" if len(texts) > 1 else ""
 
 
 def _is_candidate(triple: Triple) -> bool:
@@ -38,7 +39,7 @@ def choose_candidates(text: str, count_matches: Callable[[str, str], int] | None
 
     `count_matches` takes the texts of a predicate and an object. Without it, the lists are only removed.
     """
-    parts = text.split(_BOUNDARY)
+    parts = text.split(_LIST_DELIMITER)
     for position in range(1, len(parts), 2):
         candidates = parts[position].split(_SEPARATOR)
         parts[position] = ""

@@ -1,4 +1,4 @@
-"""The conditions under which a pattern may see variables that SPARQL hides from it.
+"""The check that wrapping a pattern in a LATERAL (*lifting* it) preserves its results.
 
 SPARQL evaluates an inner group on its own, and joins it afterwards. In a LATERAL, the group sees the outer solution
 from its start. That makes no difference to triple patterns. A FILTER, a BIND or an OPTIONAL gives the same results if
@@ -43,7 +43,7 @@ def list_inner_groups(element: GroupElement) -> list[GroupGraphPattern]:
 
 
 def list_required_variables(node: TreeNode) -> set[str]:
-    """Return the variables that each solution of a pattern takes from a quad."""
+    """Return the variables that each solution of a pattern binds by matching a quad."""
     match node:
         case TriplesBlock(triples):
             return list_variables(triple for triple in triples if path_always_matches_quad(triple[1]))

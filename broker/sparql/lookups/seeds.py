@@ -1,9 +1,11 @@
-"""Seeds: the values that a group allows for a variable, written before the patterns that would list all its values.
+"""Seeds: VALUES blocks that bind a variable before the patterns that would otherwise scan for its values.
+
+The text on the left becomes the text on the right:
 
     ?s :value ?v FILTER(?s = :s7)                         VALUES ?s { :s7 } ?s :value ?v FILTER(?s = :s7)
     ?s :value ?v OPTIONAL { … } VALUES ?s { :s7 }         VALUES ?s { :s7 } ?s :value ?v OPTIONAL { … }
 
-Both are exact because the patterns bind the variable in each solution, and no later element can change it.
+Both keep their results: the patterns bind the variable in each solution, and no later element can change it.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from triplewire.broker.sparql.tree import (
 )
 
 from .scopes import list_mentioned_variables, list_required_variables
-from .starts import Starts, Strength, list_joined_triples, measure_strength
+from .starts import SelectivityRank, StartPatterns, list_joined_triples, rank_pattern
 
 
 class Seed(NamedTuple):
@@ -40,40 +42,42 @@ class Seed(NamedTuple):
 
 
 def find_seed(
-    targets: Sequence[GroupElement], rest: Sequence[GroupElement], starts: Starts, rewriter: SparqlTextRewriter
+    targets: Sequence[GroupElement], rest: Sequence[GroupElement], starts: StartPatterns, rewriter: SparqlTextRewriter
 ) -> Seed | None:
-    """Return a seed that is a better start for the joined elements `targets` than any constant, if there is one.
+    """Return a seed that narrows the joined elements `targets` better than their start patterns do, or None.
 
     `rest` has the elements that apply to their solutions afterwards, in the order of evaluation.
     """
     required = set[str]().union(*map(list_required_variables, targets))
     triples = list(list_joined_triples(targets))
 
-    def measure_gain(variables: AbstractSet[str]) -> int:
-        strength = max((measure_strength(triple, variables.__contains__) for triple in triples), default=Strength.NONE)
-        return strength - starts.get_strength(variables) if strength else -1
+    def estimate_gain(variables: AbstractSet[str]) -> int:
+        rank = max((rank_pattern(triple, variables.__contains__) for triple in triples), default=SelectivityRank.NONE)
+        return rank - starts.get_best_rank(variables) if rank else -1
 
     for position, element in enumerate(rest):
         if isinstance(element, Filter):
             for name, constants in _list_equalities(element.expression):
-                if name in required and measure_gain({name}) > 0:
+                if name in required and estimate_gain({name}) > 0:
                     return Seed(_format_distinct_values(name, constants), frozenset({name}))
         elif isinstance(element, Values):
-            gain = measure_gain(element.always_bound_variables & required)
-            # Rows of several columns are data about things. One column may as well list kinds of things.
+            gain = estimate_gain(element.always_bound_variables & required)
+            # On a tie, several columns probably describe individual resources, while one may list broad categories.
             is_better = gain > 0 or (gain == 0 and len(element.variables) > 1)
-            if is_better and all(_can_pass(other, element.variables - required) for other in rest[:position]):
+            if is_better and all(
+                _can_move_values_before(other, element.variables - required) for other in rest[:position]
+            ):
                 return Seed(rewriter.text_between(element.start_offset, element.end_offset), element.variables, element)
     return None
 
 
-def _can_pass(element: GroupElement, new_variables: AbstractSet[str]) -> bool:
-    """Check that an element gives the same results if more rows with further variables reach it."""
+def _can_move_values_before(element: GroupElement, new_variables: AbstractSet[str]) -> bool:
+    """Check that a VALUES block that binds `new_variables` can move before an element without changing results."""
     return new_variables.isdisjoint(list_mentioned_variables(element)) and not calls_volatile_function(element)
 
 
 def _list_equalities(condition: Expression) -> Iterator[tuple[str, list[Constant]]]:
-    """Yield the variables that must be one of some terms for a condition to hold, each with those terms."""
+    """Yield each variable that a condition restricts to a list of constants, together with those constants."""
     for conjunct in condition.conjuncts():
         match conjunct:
             case (

@@ -1,7 +1,7 @@
 """The patterns at which the evaluation of a WHERE clause should start.
 
-Lookups fix the order of joins. So they follow only the most selective of the patterns that are joined with each other,
-and never keep Oxigraph from starting at a better one that comes later in the text.
+Lookups fix the order of joins. So the planner adds them only after a *start pattern*, the most selective of the
+patterns that are joined with each other. Otherwise Oxigraph could not start at a better pattern later in the text.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from .chains import list_variables, split_into_components
 from .scopes import list_inner_groups
 
 
-class Strength(IntEnum):
-    """The term that narrows a triple pattern, from the least selective to the most."""
+class SelectivityRank(IntEnum):
+    """A rank of triple patterns by their fixed term, least selective first. CLASS is the object of `rdf:type`."""
 
     NONE = 0
     CLASS = 1
@@ -36,18 +36,18 @@ class Strength(IntEnum):
     SUBJECT = 3
 
 
-def measure_strength(triple: Triple, is_fixed: Callable[[SubjectOrObject], bool]) -> Strength:
-    """Return the strength of a pattern in which the ends that `is_fixed` accepts have a value."""
+def rank_pattern(triple: Triple, is_fixed: Callable[[SubjectOrObject], bool]) -> SelectivityRank:
+    """Rank a pattern. `is_fixed` tells whether its subject or object has a fixed value."""
     subject, path, object_ = triple
     if is_fixed(subject):
-        return Strength.SUBJECT
+        return SelectivityRank.SUBJECT
     if not is_fixed(object_):
-        return Strength.NONE
+        return SelectivityRank.NONE
     first_step = path.steps[0] if isinstance(path, tree.SequencePath) else path
     match first_step:
         case PredicatePath(Constant(text=text)) if text == RDF_TYPE:
-            return Strength.CLASS
-    return Strength.OBJECT
+            return SelectivityRank.CLASS
+    return SelectivityRank.OBJECT
 
 
 def is_constant(node: SubjectOrObject) -> bool:
@@ -65,19 +65,23 @@ def list_joined_triples(elements: Iterable[GroupElement]) -> Iterator[Triple]:
                 yield from list_joined_triples(group.elements)
 
 
-class Starts:
-    """The starts of a group that is evaluated on its own."""
+class StartPatterns:
+    """The start patterns of a group that is evaluated on its own."""
 
     def __init__(self, group: GroupGraphPattern) -> None:
-        self._strength_by_variable: dict[str, Strength] = {}
+        self._rank_by_variable: dict[str, SelectivityRank] = {}
         for component in split_into_components(list_joined_triples(group.elements)):
-            strength = max(measure_strength(triple, is_constant) for triple in component)
-            self._strength_by_variable.update(dict.fromkeys(list_variables(component), strength))
+            rank = max(rank_pattern(triple, is_constant) for triple in component)
+            self._rank_by_variable.update(dict.fromkeys(list_variables(component), rank))
 
-    def get_strength(self, variables: Iterable[str]) -> Strength:
-        """Return the strength of the best pattern that is connected to some variables."""
-        return max((self._strength_by_variable.get(name, Strength.NONE) for name in variables), default=Strength.NONE)
+    def get_best_rank(self, variables: Iterable[str]) -> SelectivityRank:
+        """Return the rank of the best pattern that is connected to any of the `variables`."""
+        return max(
+            (self._rank_by_variable.get(name, SelectivityRank.NONE) for name in variables), default=SelectivityRank.NONE
+        )
 
     def __contains__(self, triple: Triple) -> bool:
         """Check whether a pattern has a constant, and no better pattern is connected to it."""
-        return Strength.NONE < measure_strength(triple, is_constant) >= self.get_strength(variables_of_triple(triple))
+        return (
+            SelectivityRank.NONE < rank_pattern(triple, is_constant) >= self.get_best_rank(variables_of_triple(triple))
+        )
