@@ -17,7 +17,7 @@ from triplewire.gates.http.asgi import AsgiApplication
 from triplewire.gates.http.hosted import HostedGates
 from triplewire.gates.http.router import LazyApplication, Router
 from triplewire.gates.origins import create_cookie_policy
-from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
+from triplewire.gates.sparql import endpoint, explain, graph_store, prefixes, query, update
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web import file_import, whoami
@@ -123,6 +123,8 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         broker.operations_monitor.subscriber_connections,
     )
     router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
+    prefixes_gate = prefixes.PrefixesGate(lambda: broker.engine.store.sparql_config.prefixes)
+    router.add_route(prefixes.PREFIXES_URL_PATH, prefixes_gate, prefixes.METHODS, None)
     # A scope of None means that the gate checks the scope of each operation.
     wrap = broker.gate_wrappers.wrap_write_gate
     router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)

@@ -26,6 +26,7 @@ from triplewire.gates.http.request import FORM_MEDIA_TYPE
 from triplewire.gates.http.response import CURSOR_HEADER, MISSING_PERIODS_HEADER, NEXT_PAGE_HEADER
 from triplewire.gates.sparql.explain import EXPLAIN_URL_PATH as EXPLAIN
 from triplewire.gates.sparql.explain import PATTERNS_URL_PATH, REMOVALS_URL_PATH
+from triplewire.gates.sparql.prefixes import PREFIXES_URL_PATH
 from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
@@ -175,6 +176,12 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         WHOAMI_URL_PATH: {
             "get": _build_operation(
                 "Return the client's own name and rights", ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
+            )
+        },
+        PREFIXES_URL_PATH: {
+            "get": _build_operation(
+                "Return the prefixes that need no declaration",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             )
         },
         ECHO: {

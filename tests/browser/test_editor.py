@@ -64,7 +64,7 @@ def test_dataset_terms_are_completed_by_name_or_label(page):
 def test_common_prefixes_are_declared_automatically(page):
     set_editor_text(page, PANEL, "")
     page.keyboard.type("ASK { ?s a sosa:", delay=5)
-    assert editor_lines(page)[0] == "PREFIX sosa: <http://www.w3.org/ns/sosa/>"
+    expect(page.locator(f"{PANEL} .cm-line").first).to_have_text("PREFIX sosa: <http://www.w3.org/ns/sosa/>")
     page.keyboard.press("Escape")
     run_query(page, "SELECT ?l { ?s rdfs:label ?l }")
     expect(result_cells(page)).to_have_text(["Turning machine"])

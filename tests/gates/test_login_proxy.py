@@ -70,6 +70,7 @@ def test_whoami_describes_the_client_and_who_authenticated_it(secured, proxied):
     local = secured.http.get("/whoami", headers=secured.headers("all")).json()
     assert (local["name"], local["authenticated_by"], local["writable_graphs"]) == ("all", "broker", None)
     assert secured.http.get("/whoami").status_code == 401
+    assert [secured.http.get("/prefixes", headers=headers).status_code for headers in ({}, proxied)] == [401, 200]
     assert secured.http.post("/whoami", headers=proxied).status_code == 405
 
 

@@ -1,5 +1,6 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
+import { refreshPrefixes } from "./api/prefixes.js";
 import { hasOwnStreams, isValidationEnabled } from "./api/settings.js";
 import { pollHealth } from "./shell/health.js";
 import { logInAtStart } from "./shell/login_start.js";
@@ -23,6 +24,7 @@ document.querySelector("footer").append(createThemeSwitch());
 pollHealth(document.getElementById("health"));
 const loginView = createLoginView();
 await logInAtStart(document.querySelector("main"), loginView);
+await refreshPrefixes();
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
 const dataView = createDataView({
   query: async file => navigate("query", { sparql: await file.text() }),

@@ -53,6 +53,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/inputs/{name}",
         "/echo",
         "/whoami",
+        "/prefixes",
         "/history",
         "/history/{name}",
         "/history/{name}/query",

@@ -18,6 +18,7 @@ export const paths = Object.freeze({
   graphs: resolve(settings.graphs),
   health: resolve("/health"),
   whoami: resolve("/whoami"),
+  prefixes: resolve("/prefixes"),
   history: resolve("/history"),
   explain: resolve("/explain"),
   filePreview: resolve("/import/preview"),

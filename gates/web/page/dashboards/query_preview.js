@@ -25,10 +25,10 @@ export class QueryPreview {
     this.element = el("div", {}, el("div", { class: "tools" }, runButton, this.status.element), this.rowsElement);
   }
 
-  run() {
+  async run() {
     this.results.stop();
     try {
-      const sparql = bindQuery(this.editor.declareMissingPrefixes(), this.getSelection());
+      const sparql = bindQuery(await this.editor.declareMissingPrefixes(), this.getSelection());
       if (sparql === null) throw new Error("The query uses a variable of the dashboard that has no choices.");
       this.results.run(sparql);
     } catch (error) {

@@ -57,7 +57,10 @@ export async function editSettings(dashboard, edit) {
       list,
       addButton,
     ],
-    onSubmit: () => edit(change),
+    onSubmit: async () => {
+      await Promise.all([...variableFields].map(({ editor }) => editor.prepareForSaving()));
+      await edit(change);
+    },
   });
   for (const fields of variableFields) fields.destroy();
 }
@@ -84,6 +87,7 @@ function createVariableFields(variable, getSelection, onRemove) {
   return {
     name,
     readName,
+    editor,
     destroy: () => {
       preview.destroy();
       editor.destroy();
@@ -106,7 +110,7 @@ function createVariableFields(variable, getSelection, onRemove) {
     read: () => ({
       name: readName(),
       title: title.value || undefined,
-      sparql: editor.declareMissingPrefixes(),
+      sparql: editor.text,
       all: all.input.checked,
     }),
   };

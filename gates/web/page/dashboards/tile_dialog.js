@@ -151,7 +151,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
   });
   view.addEventListener("change", showFields);
   const readAction = () => {
-    const [text, update] = [buttonText.value.trim(), updateEditor.declareMissingPrefixes()];
+    const [text, update] = [buttonText.value.trim(), updateEditor.text];
     if (actionFields.hidden || !(text || update.trim())) return null;
     if (!text || !update.trim())
       throw new Error("A button needs both a text and an update. For no button, clear both.");
@@ -160,9 +160,9 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const readContent = () => {
     if (!isHistory) {
       const options = readOptions(definition.options, valueFields, columnFields);
-      return { sparql: editor.declareMissingPrefixes(), view: view.value, options, action: readAction() };
+      return { sparql: editor.text, view: view.value, options, action: readAction() };
     }
-    const keyQuery = keyEditor.declareMissingPrefixes().trim() || null;
+    const keyQuery = keyEditor.text.trim() || null;
     const tile = aggregateFields.read();
     return {
       history: { ...historyFields.readSelection(Boolean(tile.history.combine)), keyQuery, ...tile.history },
@@ -204,7 +204,8 @@ export async function editTile(heading, definition, onSave, hint = "") {
       columnFields,
       actionFields,
     ],
-    onSubmit: () => {
+    onSubmit: async () => {
+      await Promise.all(editors.map(each => each.prepareForSaving()));
       try {
         return onSave({
           title: title.value,

@@ -1,8 +1,7 @@
 // Excerpts and corrections of a query's text. The broker's spans count code points, not UTF-16 units.
 
-import { formatIri } from "../rdf/prefixes.js";
+import { formatIri, invertPrefixes, usablePrefixes } from "../rdf/prefixes.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
-import { declaredPrefixes } from "../rdf/tokenizer.js";
 
 const UNQUOTED_FORMS = new Map([
   [`${XSD}integer`, /^-?\d+$/],
@@ -21,9 +20,9 @@ export function createFix(label, sparql, span, replacement) {
     : null;
 }
 
-/** Write a term in SPARQL syntax, with the prefixes that the query declares. */
+/** Write a term in SPARQL syntax, with the prefixes of the query and the broker. */
 export function spellTerm(sparql, term) {
-  const prefixes = new Map([...declaredPrefixes(sparql)].map(([prefix, namespace]) => [namespace, prefix]));
+  const prefixes = invertPrefixes(usablePrefixes(sparql));
   if (term.type === "uri") return formatIri(term.value, prefixes);
   if (UNQUOTED_FORMS.get(term.datatype)?.test(term.value)) return term.value;
   return term.datatype ? `${JSON.stringify(term.value)}^^${formatIri(term.datatype, prefixes)}` : serializeTerm(term);

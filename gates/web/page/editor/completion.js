@@ -1,10 +1,10 @@
 // Autocompletion for the SPARQL editor: variables, classes, properties, prefixes and keywords.
-// Accepting a class or property also inserts the declaration of its prefix.
+// Accepting a class or property also inserts the declaration of its prefix, unless the broker has that prefix.
 
 import { getVocabulary } from "./dataset_vocabulary.js";
 import { FUNCTIONS, KEYWORDS } from "./keywords.js";
-import { choosePrefix, knownPrefixes, splitIri } from "../rdf/prefixes.js";
-import { declaredPrefixes, findVariables, tokenize } from "../rdf/tokenizer.js";
+import { choosePrefix, knownPrefixes, splitIri, usablePrefixes } from "../rdf/prefixes.js";
+import { findVariables, tokenize } from "../rdf/tokenizer.js";
 
 const MAX_TERM_OPTIONS = 300;
 
@@ -28,24 +28,41 @@ export async function completeSparql(context) {
     return { from: word.from, options };
   }
   if (context.state.sliceDoc(word.from - 1, word.from) === "@") return null;
-  const termOptions = findTermOptions(await getVocabulary(), word.text, precedingTokens, declaredPrefixes(text));
+  const prefixes = usablePrefixes(text);
+  const expectedKind = findExpectedKind(precedingTokens);
+  const termOptions = findTermOptions(await getVocabulary(), word.text, expectedKind, prefixes);
   if (/[:<]/.test(word.text)) return { from: word.from, options: termOptions, filter: false };
   const syntaxOptions = [
-    ...[...declaredPrefixes(text)].map(([name, iri]) => ({ label: `${name}:`, detail: iri })),
+    ...[...prefixes].map(([name, iri]) => ({ label: `${name}:`, detail: iri })),
     ...KEYWORDS.map(label => ({ label, type: "keyword" })),
     ...FUNCTIONS.map(label => ({ label, type: "function", apply: `${label}(` })),
   ];
   const typed = word.text.toLowerCase();
   const matches = syntaxOptions.filter(({ label }) => label.toLowerCase().startsWith(typed));
-  return { from: word.from, options: typed ? [...matches, ...termOptions] : syntaxOptions, filter: false };
+  // A semicolon can also precede a keyword such as FILTER, so terms that the dataset lacks stay below the keywords.
+  const { likely = [], other = [] } = Object.groupBy(termOptions, ({ type, isUsed }) =>
+    type === expectedKind && (isUsed || precedingTokens.at(-1).text !== ";") ? "likely" : "other",
+  );
+  return { from: word.from, options: [...likely, ...matches, ...(typed ? other : [])], filter: false };
 }
 
-/** Rank the terms that match the typed text: classes first after `a`, properties after a subject, then by frequency. */
-function findTermOptions(terms, typed, precedingTokens, declared) {
-  const previous = precedingTokens.at(-1)?.text ?? "";
-  const expectsClass = previous === "a" || previous === "rdf:type";
-  const expectsProperty =
-    !expectsClass && (previous === ";" || (/^[.{;]$/.test(precedingTokens.at(-2)?.text) && /^[?$<]|:/.test(previous)));
+/** Return "class" or "property" if such a term must follow some tokens, and otherwise null. */
+function findExpectedKind(tokens) {
+  const openBrackets = [];
+  for (const { text } of tokens) {
+    if (text === "{" || text === "(") openBrackets.push(text);
+    if (text === "}" || text === ")") openBrackets.pop();
+    if (/^SELECT$/i.test(text)) openBrackets.splice(-1, 1, text); // a subquery has its patterns in further braces
+  }
+  if (openBrackets.at(-1) !== "{") return null;
+  const { kind, text } = tokens.at(-1);
+  if (text === "a" || text === "rdf:type") return "class";
+  const followsSubject = ["variable", "iri", "pname"].includes(kind) && /^[.{})]$/.test(tokens.at(-2).text);
+  return followsSubject || /^[;[/|^]$/.test(text) ? "property" : null;
+}
+
+/** Rank the terms that match the typed text: those of the expected kind first, and then by frequency. */
+function findTermOptions(terms, typed, expectedKind, declared) {
   const isFullIri = typed.startsWith("<");
   const prefix = !isFullIri && typed.includes(":") ? typed.slice(0, typed.indexOf(":")) : null;
   const searchText = typed.slice(isFullIri ? 1 : typed.indexOf(":") + 1).toLowerCase();
@@ -57,7 +74,7 @@ function findTermOptions(terms, typed, precedingTokens, declared) {
     if (isFullIri ? !term.iri.toLowerCase().startsWith(searchText) : namespace && termNamespace !== namespace) continue;
     if (prefix !== null && !namespace && choosePrefix(termNamespace, declared) !== prefix) continue;
     if (!isFullIri && !name.includes(searchText) && !term.label.toLowerCase().includes(searchText)) continue;
-    const fitsPosition = expectsClass ? term.kind === "class" : expectsProperty ? term.kind === "property" : true;
+    const fitsPosition = term.kind === expectedKind;
     scored.push({ score: (fitsPosition ? 4 : 0) + (term.count ? 2 : 0) + (name.startsWith(searchText) ? 1 : 0), term });
   }
   scored.sort((a, b) => b.score - a.score || b.term.count - a.term.count);
@@ -73,7 +90,8 @@ function createTermOption({ iri, kind, count, label }, declared) {
     .filter(Boolean)
     .join(", ");
   const apply = (view, _, from, to) => {
-    const declaration = prefix === null || declared.has(prefix) ? "" : `PREFIX ${prefix}: <${namespace}>\n`;
+    const isUsable = prefix === null || usablePrefixes(view.state.doc.toString()).has(prefix);
+    const declaration = isUsable ? "" : `PREFIX ${prefix}: <${namespace}>\n`;
     const changes = [{ from, to, insert: text }, ...(declaration ? [{ from: 0, insert: declaration }] : [])];
     view.dispatch({
       changes,
@@ -81,5 +99,5 @@ function createTermOption({ iri, kind, count, label }, declared) {
       userEvent: "input.complete",
     });
   };
-  return { label: text, type: kind, detail, apply };
+  return { label: text, type: kind, detail, apply, isUsed: count > 0 };
 }

@@ -3,6 +3,7 @@
 // CodeMirror generates its styles at run time, and the page's Content-Security-Policy forbids inline styles. It
 // therefore lives in a shadow root, where it can use constructed style sheets.
 
+import { refreshPrefixes } from "../api/prefixes.js";
 import { completeSparql } from "./completion.js";
 import { el } from "../ui/dom.js";
 import { findUndeclaredPrefixes, prefixDeclarations } from "../rdf/query_builder.js";
@@ -94,14 +95,21 @@ const declareTypedPrefix = EditorView.updateListener.of(update => {
   insertDeclarations(update.view, findUndeclaredPrefixes(update.state.sliceDoc(0, head)).slice(-1));
 });
 
-function insertDeclarations(view, prefixes) {
-  const insert = prefixDeclarations(prefixes);
+/**
+ * Declare those of some prefixes that only the page knows.
+ *
+ * A declaration would override a prefix that the broker has gained meanwhile, so none is inserted without asking it.
+ */
+async function insertDeclarations(view, prefixes) {
+  if (!prefixDeclarations(prefixes) || !(await refreshPrefixes())) return;
+  const stillUndeclared = new Set(findUndeclaredPrefixes(view.state.doc.toString()));
+  const insert = prefixDeclarations(prefixes.filter(prefix => stillUndeclared.has(prefix)));
   if (insert) view.dispatch({ changes: { from: 0, insert } });
 }
 
 /** Create an editor. `onRun()` is called for Ctrl-Enter, and `onEdit()` after each change of the text. */
 export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
-  const host = el("div", { id, class: "editor" });
+  const host = el("div", { id, class: "editor", on: { focusin: refreshPrefixes } });
   const root = host.attachShadow({ mode: "open" });
   const runKey = {
     key: "Mod-Enter",
@@ -141,10 +149,14 @@ export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
     element: host,
     focus: () => view.focus(),
     destroy: () => view.destroy(),
-    /** Declare the common prefixes that the text uses without a declaration, and return the new text. */
-    declareMissingPrefixes() {
-      insertDeclarations(view, findUndeclaredPrefixes(view.state.doc.toString()));
-      return view.state.doc.toString();
+    /** Declare the text's prefixes that only the page knows, and return the new text. */
+    async declareMissingPrefixes() {
+      await insertDeclarations(view, findUndeclaredPrefixes(this.text));
+      return this.text;
+    },
+    /** Declare the missing prefixes, unless the text is unedited. A remote store may have prefixes of its own. */
+    async prepareForSaving() {
+      if (!view.state.doc.eq(view.state.toText(text))) await this.declareMissingPrefixes();
     },
     get text() {
       return view.state.doc.toString();

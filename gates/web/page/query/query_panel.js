@@ -139,9 +139,10 @@ export class QueryPanel {
     return { title: queryTitle(this.results.sparql), sparql: this.results.sparql, view: view.id, options };
   }
 
-  runEditorText() {
+  async runEditorText() {
     clearLabelCache();
-    this.run(this.editor.declareMissingPrefixes(), this.liveSwitch.input.checked);
+    const sparql = await this.editor.declareMissingPrefixes();
+    if (this.element.isConnected) this.run(sparql, this.liveSwitch.input.checked);
   }
 
   run(sparql, isLive) {

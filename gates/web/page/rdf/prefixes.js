@@ -1,8 +1,11 @@
 // Abbreviation of IRIs to prefixed names, such as ex:kitchen, with the prefixes of a query and the known ones.
-// The known prefixes are the common ones, and those of the files that were imported in this browser.
+//
+// A text's own declarations come first, and then the broker's prefixes, which need no declaration. The prefixes of
+// files that were imported in this browser, and after them the common ones, are only suggestions for other names.
 
 import { loadValue, saveValue } from "../ui/storage.js";
 import { COMMON_PREFIXES } from "./common_vocabularies.js";
+import { declaredPrefixes } from "./tokenizer.js";
 
 // A local name that needs no escapes
 const LOCAL_NAME =
@@ -13,6 +16,7 @@ const FIXED_PREFIXES = new Set(["rdf", "rdfs", "xsd", "owl"]); // a file cannot 
 const STORAGE_KEY = "prefixes";
 const MAX_REMEMBERED_PREFIXES = 300;
 
+let brokerPrefixes = new Map();
 let knownPrefixCache = null;
 addEventListener("storage", () => {
   knownPrefixCache = null;
@@ -26,7 +30,26 @@ const canRemember = ([prefix, namespace]) =>
 const loadRememberedPrefixes = () => Object.entries(loadValue(STORAGE_KEY) ?? {}).filter(canRemember);
 
 /** Return a map from each known prefix to its namespace. */
-export const knownPrefixes = () => (knownPrefixCache ??= new Map([...COMMON_PREFIXES, ...loadRememberedPrefixes()]));
+export const knownPrefixes = () =>
+  (knownPrefixCache ??= override([...COMMON_PREFIXES, ...loadRememberedPrefixes()], brokerPrefixes));
+
+/** Replace the broker's prefixes by [[prefix, namespace], ...]. */
+export function setBrokerPrefixes(entries) {
+  brokerPrefixes = new Map(entries);
+  knownPrefixCache = null;
+}
+
+export const isBrokerPrefix = prefix => brokerPrefixes.has(prefix);
+
+/** Return a map from prefix to namespace, for the prefixes that a text can use without a further declaration. */
+export const usablePrefixes = sparql => override(brokerPrefixes, declaredPrefixes(sparql));
+
+/** Merge two tables of prefixes. The preferred ones come last, so that they also win in `invertPrefixes`. */
+const override = (prefixes, preferred) =>
+  new Map([...[...prefixes].filter(([prefix]) => !preferred.has(prefix)), ...preferred]);
+
+/** Convert a map from prefix to namespace into one from namespace to prefix. */
+export const invertPrefixes = prefixes => new Map([...prefixes].map(([prefix, namespace]) => [namespace, prefix]));
 
 /** Add [[prefix, namespace], ...] to the known prefixes. The latest namespace of a prefix wins. */
 export function rememberPrefixes(declarations) {
@@ -37,8 +60,7 @@ export function rememberPrefixes(declarations) {
 
 /** Return a map from namespace to prefix. `declared` maps prefixes to namespaces, and overrides the known prefixes. */
 export function prefixesByNamespace(declared = new Map()) {
-  const undeclared = [...knownPrefixes()].filter(([prefix]) => !declared.has(prefix));
-  return new Map([...undeclared, ...declared].map(([prefix, namespace]) => [namespace, prefix]));
+  return invertPrefixes(override(knownPrefixes(), declared));
 }
 
 /** Split an IRI into [namespace, local name]. */

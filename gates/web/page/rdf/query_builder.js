@@ -1,6 +1,6 @@
 // Generation of readable queries from the dataset's statistics, for users who do not know SPARQL or are learning it.
 
-import { knownPrefixes } from "./prefixes.js";
+import { isBrokerPrefix, knownPrefixes } from "./prefixes.js";
 import { QueryWriter, RDF_TYPE, readableName } from "./query_writer.js";
 import { termToNumber, termToTimestamp } from "./terms.js";
 import { tokenize, upperText, usedPrefixes } from "./tokenizer.js";
@@ -90,10 +90,10 @@ function columnRank({ iri, example }) {
   return termToTimestamp(example) !== null ? 2 : 3;
 }
 
-/** Return PREFIX declarations for those of the given prefixes that are known. */
+/** Return PREFIX declarations for those of the given prefixes that the page knows and the broker does not. */
 export const prefixDeclarations = prefixes =>
   prefixes
-    .filter(prefix => knownPrefixes().has(prefix))
+    .filter(prefix => knownPrefixes().has(prefix) && !isBrokerPrefix(prefix))
     .map(prefix => `PREFIX ${prefix}: <${knownPrefixes().get(prefix)}>\n`)
     .join("");
 

@@ -2,9 +2,9 @@
 
 import { validateLexicalForm } from "./datatypes.js";
 import { cachedLabelProperty } from "./labels.js";
-import { formatIri, isValidIri } from "./prefixes.js";
+import { formatIri, invertPrefixes, isValidIri, usablePrefixes } from "./prefixes.js";
 import { termToNumber } from "./terms.js";
-import { declaredPrefixes, tokenize, upperText } from "./tokenizer.js";
+import { tokenize, upperText } from "./tokenizer.js";
 
 const XSD_DATE_TIME = "http://www.w3.org/2001/XMLSchema#dateTime";
 const TYPED_TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d?:\d\d)(:\d\d)?(\.\d+)?)? ?(Z|[+-]\d\d:\d\d)?$/;
@@ -20,7 +20,7 @@ export function addFilter(sparql, variable, operator, value, sampleTerm) {
   const [open, close] = ["{", "}"].map(brace => tokens.findIndex(({ text, depth }) => text === brace && depth === 0));
   if (open < 0 || close < 0) throw new Error("the query has no WHERE block to add a filter to");
   const [head, tail] = [tokens.slice(0, open), tokens.slice(close + 1)];
-  const prefixes = new Map([...declaredPrefixes(sparql)].map(([prefix, namespace]) => [namespace, prefix]));
+  const prefixes = invertPrefixes(usablePrefixes(sparql));
   const condition = buildCondition(expandAlias(sparql, head, variable), operator, value, sampleTerm, iri =>
     formatIri(iri, prefixes),
   );

@@ -3,6 +3,7 @@
 import { sendUpdate } from "../api/broker.js";
 import { createEditor } from "../editor/editor.js";
 import { errorRanges } from "../editor/syntax_errors.js";
+import { prefixDeclarations } from "../rdf/query_builder.js";
 import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { formatTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
@@ -12,8 +13,7 @@ import { CANCELED_MESSAGE, confirmRemovals } from "./removal_dialog.js";
 
 const MAX_HISTORY_ENTRIES = 20;
 const LEADING_PREFIXES = /^(\s*PREFIX\s[^<]*<[^>]*>)*\s*/i;
-const DEFAULT_UPDATE = `PREFIX ex: <http://example.org/>
-INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
+const DEFAULT_UPDATE = "INSERT DATA { ex:kitchen ex:temperature 21.5 }";
 
 export function createUpdateView() {
   const status = statusLine("update-status");
@@ -27,7 +27,7 @@ export function createUpdateView() {
   });
   const sendButton = labeledButton("Play", "Send", () => send(), { class: "primary", title: "Ctrl+Enter" });
   const send = preventOverlap(sendButton, async () => {
-    const sparql = editor.declareMissingPrefixes();
+    const sparql = await editor.declareMissingPrefixes();
     refusal.clear();
     try {
       status.show("Checking…");
@@ -47,7 +47,7 @@ export function createUpdateView() {
   const editor = createEditor({
     id: "update",
     label: "Update",
-    text: loadValue("update")?.text ?? DEFAULT_UPDATE,
+    text: loadValue("update")?.text ?? prefixDeclarations(["ex"]) + DEFAULT_UPDATE,
     onRun: send,
     onEdit: () => saveValue("update", { text: editor.text }),
   });

@@ -1,0 +1,31 @@
+"""The /prefixes path, from which the web interface and the commands learn how the broker reads a prefixed name."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+from triplewire.broker.errors import MethodNotAllowed
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
+
+PREFIXES_URL_PATH = "/prefixes"
+METHODS = ("GET", "HEAD", "OPTIONS")
+
+
+class PrefixesGate:
+    """The HTTP handler of /prefixes. It calls `get_prefixes` for each request, because a reload can add prefixes."""
+
+    def __init__(self, get_prefixes: Callable[[], dict[str, str]]) -> None:
+        self._get_prefixes = get_prefixes
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Respond with the namespace of each prefix that queries and updates need not declare.
+
+        Raises:
+            MethodNotAllowed: The method is neither GET nor HEAD.
+        """
+        if request.method not in METHODS:
+            raise MethodNotAllowed(f"{request.method} is not allowed for {PREFIXES_URL_PATH}", allowed_methods=METHODS)
+        body = json.dumps({"prefixes": self._get_prefixes()}).encode()
+        await response.send(200, JSON_CONTENT_TYPE, body, [("Cache-Control", "no-store")])
