@@ -62,6 +62,7 @@ from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.elements import plan_elements
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
+from triplewire.broker.update.snapshots import plan_snapshot
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.broker.wire.carriage_returns import keep_carriage_returns
@@ -314,6 +315,9 @@ class EmbeddedStore:
         return delta
 
     def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+        plan = partial(self._plan_with_effects, store)
+        if (result := plan_snapshot(store, update, plan, self._prepared_update_planner)) is not None:
+            return result
         effects: list[Effect] = []
         delta = self._prepared_update_planner.compute_delta(store, update, effects)
         if delta is None:

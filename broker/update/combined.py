@@ -12,6 +12,14 @@ from triplewire.broker.sparql.prologue import end_of_declarations
 from .split import SplitUpdateText
 
 
+class SnapshotUpdateText(str):
+    """The text of an update that joins the texts `before` and `elements`, which can be planned separately."""
+
+    __slots__ = ("before", "elements")
+    before: str
+    elements: str
+
+
 def build_element_update(elements: Elements, idempotency_key: str = "") -> Update:
     """Return the request for some elements.
 
@@ -39,9 +47,9 @@ def combine_updates(updates: Sequence[Update], before: Update | None = None) -> 
         if not updates:
             return before
         rest = combine_updates(updates)
-        joined = f"{before.sparql}\n;\n{rest.sparql}"
-        if isinstance(before.sparql, SplitUpdateText) and isinstance(rest.sparql, SplitUpdateText):
-            joined = SplitUpdateText(joined, [*before.sparql.operations, *rest.sparql.operations])
+        joined = SnapshotUpdateText(f"{before.sparql}\n;\n{rest.sparql}")
+        joined.before = before.sparql
+        joined.elements = rest.sparql
         return replace(rest, sparql=joined)
     if len(updates) == 1:
         return updates[0]

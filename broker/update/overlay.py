@@ -50,6 +50,16 @@ class StoreOverlay:
         self._deleted: set[Quad] = set()  # a quad that is in both sets was inserted last
         self._inserted_index = _QuadIndex(self._inserted) if is_read_after_writes else None
         self._new_graphs: set[NamedNode] = set()
+        self._emptied_graphs: Collection[Any] = ()
+        self._dropped_graphs: frozenset[NamedNode] = frozenset()
+
+    def start_with(self, delta: QuadDelta) -> None:
+        """Adopt the changes that another planner has computed for earlier operations. They create no empty graph."""
+        self._deleted.update(delta.deleted)
+        self._emptied_graphs = delta.emptied_graphs | delta.dropped_graphs
+        self._dropped_graphs = delta.dropped_graphs
+        self._inserted_index = _QuadIndex(self._inserted)
+        self.insert(set(delta.inserted), {_get_graph(quad) for quad in delta.inserted})
 
     def spend(self, steps: int) -> None:
         """Take steps from the budget."""
@@ -73,11 +83,8 @@ class StoreOverlay:
             raise NeedsGeneralPlannerError
         if len(quads) > limit:
             raise TooManyMatchesError
-        if self._deleted and not self._deleted.isdisjoint(quads):
-            # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
-            if not all(quad in self._store for quad in self._deleted.intersection(quads)):
-                raise NeedsGeneralPlannerError
-            quads = list(filterfalse(self._deleted.__contains__, quads))
+        if self._deleted:
+            quads = self._hide_deleted(quads, graph)
         if self._inserted_index is not None and (candidates := self._inserted_index.find(subject, predicate, object_)):
             if len(candidates) > limit:
                 raise TooManyMatchesError
@@ -89,10 +96,20 @@ class StoreOverlay:
             ]
         return quads
 
+    def _hide_deleted(self, quads: list[Quad], graph: Any) -> list[Quad]:
+        # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
+        if not self._deleted.isdisjoint(quads):
+            if not all(quad in self._store for quad in self._deleted.intersection(quads)):
+                raise NeedsGeneralPlannerError
+            quads = list(filterfalse(self._deleted.__contains__, quads))
+        if quads and graph in self._emptied_graphs:  # only inferred quads can remain there
+            raise NeedsGeneralPlannerError
+        return quads
+
     def require_graph(self, graph: Any) -> None:
         """Raise `NeedsGeneralPlannerError` unless the store has a named graph, and the client may read it."""
         _check_graph(graph, self._rights.may_read)
-        if not self._store.contains_named_graph(graph):
+        if not self._store.contains_named_graph(graph) or graph in self._dropped_graphs:
             raise NeedsGeneralPlannerError
 
     def delete(self, quads: set[Quad], graphs: Iterable[Any]) -> None:
@@ -113,6 +130,8 @@ class StoreOverlay:
                 _check_graph(graph, self._rights.may_append)
             if graph is not DEFAULT_GRAPH and not self._store.contains_named_graph(graph):
                 self._new_graphs.add(graph)
+            elif self._dropped_graphs:
+                self._dropped_graphs -= {graph}
         self._inserted.update(quads)
         if self._inserted_index is not None:
             self._inserted_index.add(quads)
@@ -122,10 +141,11 @@ class StoreOverlay:
         is_stored = self._store.__contains__
         inserted = frozenset(filterfalse(is_stored, self._inserted))
         deleted = frozenset(filter(is_stored, self._deleted - self._inserted))
-        if not self._new_graphs:
+        if not self._new_graphs and not self._dropped_graphs:
             return QuadDelta(inserted, deleted)
         implied = frozenset(self._new_graphs.intersection([quad.graph_name for quad in inserted]))
-        return QuadDelta(inserted, deleted, frozenset(self._new_graphs - implied), implicitly_created_graphs=implied)
+        created = frozenset(self._new_graphs - implied)
+        return QuadDelta(inserted, deleted, created, self._dropped_graphs, implicitly_created_graphs=implied)
 
 
 class _QuadIndex:
@@ -153,6 +173,10 @@ class _QuadIndex:
     def remove(self, quad: Quad) -> None:
         for get_key, index in self._indexes.items():
             index[get_key(quad)].discard(quad)
+
+
+def _get_graph(quad: Quad) -> Any:
+    return DEFAULT_GRAPH if isinstance(quad.graph_name, DefaultGraph) else quad.graph_name
 
 
 def _check_graph(graph: Any, is_permitted: Callable[[str], bool]) -> None:

@@ -50,7 +50,7 @@ class UpdatePlanner(Protocol):
 
 def build_update_planners(
     config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
-) -> tuple[UpdatePlanner, UpdatePlanner, LoggingPlanner, LoggingPlanner]:
+) -> tuple[UpdatePlanner, UpdatePlanner, PreparedUpdatePlanner, LoggingPlanner]:
     """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
     general = GeneralUpdatePlanner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
     return (

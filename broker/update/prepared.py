@@ -69,9 +69,16 @@ class PreparedUpdatePlanner:
         self._new_shape_count = 0  # in the current update
 
     def compute_delta(
-        self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None
+        self,
+        store: pyoxigraph.Store,
+        update: Update,
+        effects: list[Effect] | None = None,
+        start: QuadDelta | None = None,
     ) -> QuadDelta | None:
-        """Return the quads that an update would change, or None if it needs the general planner."""
+        """Return the quads that an update would change, or None if it needs the general planner.
+
+        The update runs after the changes in `start`, which the result then includes.
+        """
         text = update.sparql
         if len(text) > _MAX_UPDATE_CHARS or update.using_graphs or update.using_named_graphs:
             return None
@@ -83,6 +90,8 @@ class PreparedUpdatePlanner:
                 text.operations if type(text) is SplitUpdateText else split_update(text, self._default_prologue)
             )
             overlay = StoreOverlay(store, update.rights, self._grant_steps(operations), len(operations) > 1)
+            if start is not None:
+                overlay.start_with(start)
             for count, (prepared, operation) in enumerate(self._prepare(operations), 1):
                 deleted, inserted = prepared.run(operation, overlay)
                 if effects is not None:

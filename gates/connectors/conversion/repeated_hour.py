@@ -33,7 +33,7 @@ def resolve_repeated_hour(rows: Sequence[dict[str, object]]) -> None:
 
 def _resolve_series(series: list[dict[str, object]], time_name: str) -> None:
     repeated_times = [time for row in series if isinstance(time := row[time_name], RepeatedLocalTime)]
-    if not len(set(repeated_times)) < len(repeated_times) < len(series) - 1:
+    if len(set(repeated_times)) == len(repeated_times) or len(series) - len(repeated_times) < 2:
         return
     for rows in series, series[::-1]:
         if times := _choose_rising_times([row[time_name] for row in rows]):

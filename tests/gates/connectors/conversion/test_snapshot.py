@@ -46,6 +46,20 @@ async def test_bad_document_or_element_ends_no_alert(poll, feed, alerts, each):
         assert await alerts() == [1]
 
 
+async def test_bad_element_holds_up_no_new_alert_and_stays_reported(poll, feed, alerts):
+    async with poll(**SNAPSHOT):
+        await serve(feed, encode_readings(1, 2))
+        await serve(feed, encode_readings(3, None))
+    async with poll(**SNAPSHOT) as connectors:
+        await serve(feed, feed.document)
+        await connectors.get_retrier("a").discard(ALL_NUMBERS)
+        assert await alerts() == [1, 2, 3]
+        assert "before" in read_health(connectors)["trouble"]
+        await serve(feed, encode_readings(1, 2))
+        assert await alerts() == [1, 2]
+        assert not read_health(connectors)["trouble"]
+
+
 async def test_retry_brings_no_earlier_document_back(poll, feed, alerts):
     async with poll(**SNAPSHOT, elements=1):
         await serve(feed, encode_readings(1, 2))
