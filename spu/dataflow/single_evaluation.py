@@ -1,6 +1,6 @@
 """The evaluation of a SELECT by its dataflow rules, once and without a subscription.
 
-The same query goes to Oxigraph whenever the rules decline it, and a client must not notice which of them has answered.
+The same query goes to Oxigraph whenever the rules decline it, and a client must get the same rows from both.
 Two pages of a list could otherwise repeat or skip rows. So the rules decline whatever SPARQL leaves to the
 implementation: SAMPLE, GROUP_CONCAT, and a LIMIT or OFFSET that selects among unordered or tied rows.
 """

@@ -50,12 +50,24 @@ def split_into_components(triples: Iterable[Triple], bound: AbstractSet[str] = f
     return [members for _, members in components]
 
 
-def can_look_up(triples: Sequence[Triple], known: AbstractSet[str]) -> bool:
-    """Check that the patterns use a known variable, and that each is connected to one or to a constant subject."""
-    return any(end in known for triple in triples for end in triple[::2]) and all(
-        any(isinstance(subject, Constant) or subject in known or object_ in known for subject, _, object_ in component)
-        for component in split_into_components(triples, known)
-    )
+def can_look_up(triples: Sequence[Triple], known: AbstractSet[str], supplied: AbstractSet[str]) -> bool:
+    """Check that lookups from the `known` variables are likely to be the best way to evaluate the patterns.
+
+    A known object can have very many subjects, as a site has sensors. So it must not compete with a constant, unless
+    it is `supplied`: the query names its values, or computes them.
+    """
+    reached = set[SubjectOrObject](known)
+    remaining = list(triples)
+    while forward := [triple for triple in remaining if triple[0] in reached]:
+        reached.update(list_variables(forward))
+        remaining = [triple for triple in remaining if triple not in forward]
+    for component in split_into_components(remaining, known):
+        ends = {end for triple in component for end in triple[::2]}
+        has_constant = any(isinstance(end, Constant) for end in ends)
+        is_single_lookup = len(component) == 1 and isinstance(component[0][0], Constant)
+        if ends.isdisjoint(supplied if has_constant else reached) and not is_single_lookup:
+            return False
+    return any(end in known for triple in triples for end in triple[::2])
 
 
 def can_chain(triples: Sequence[Triple], bound_elsewhere: AbstractSet[str], *, is_in_exists: bool) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
@@ -134,18 +134,21 @@ class _VariableState:
         in_scope: The variables that the elements can bind.
         bound: The variables that are given, or that the elements usually bind.
         known: The variables whose values are worth looking up.
+        supplied: The known variables that come from VALUES, BIND or a seed.
         computed: The variables from a BIND, which Oxigraph's optimizer treats as unbound.
     """
 
     in_scope: set[str]
     bound: set[str]
     known: set[str]
-    computed: set[str]
+    supplied: set[str] = field(default_factory=set)
+    computed: set[str] = field(default_factory=set)
 
-    def add_known(self, names: Collection[str]) -> None:
+    def add_supplied(self, names: Collection[str]) -> None:
         self.in_scope.update(names)
         self.bound.update(names)
         self.known.update(names)
+        self.supplied.update(names)
 
 
 class _LookupPlanner:
@@ -199,7 +202,7 @@ class _LookupPlanner:
             elements = rewrite_negations(elements, self._parsed, self._rewriter)
         filters = [element for element in elements if isinstance(element, Filter)]
         steps = _list_steps(elements)
-        variables = _VariableState(set(), set(context.given or ()), set(context.given or ()), set())
+        variables = _VariableState(set(), set(context.given or ()), set(context.given or ()))
         for number, step in enumerate(steps):
             span = spans[id(step[0])]
             is_first = not number
@@ -240,7 +243,7 @@ class _LookupPlanner:
         if (block := seed.moved_block) is not None:
             self._moved_block_offsets.add(block.start_offset)
             self._rewriter.replace(block.start_offset, block.end_offset, "VALUES ( ) { ( ) }")
-        variables.add_known(seed.variables)
+        variables.add_supplied(seed.variables)
         return True
 
     def _should_lift(self, element: GroupElement, context: _GroupContext, variables: _VariableState) -> bool:
@@ -250,7 +253,7 @@ class _LookupPlanner:
             case OptionalPattern(GroupGraphPattern([TriplesBlock([(str(subject), PredicatePath(), _)])])):
                 if subject in variables.bound - variables.computed and not context.is_in_exists:
                     return False  # Oxigraph looks this up itself
-        return _has_only_lookups(element, variables.known) and can_lift(element, variables.in_scope)
+        return _has_only_lookups(element, variables.known, variables.supplied) and can_lift(element, variables.in_scope)
 
     def _plan_element(self, element: GroupElement, context: _GroupContext, variables: _VariableState) -> None:
         """Rewrite the inside of an element other than triples, and record its variables."""
@@ -271,16 +274,17 @@ class _LookupPlanner:
                 branches = [self._plan_group(group, context) for group in list_inner_groups(element)]
                 variables.bound |= set.intersection(*[branch.bound for branch in branches])
                 variables.known |= set.intersection(*[branch.known for branch in branches])
+                variables.supplied |= set.intersection(*[branch.supplied for branch in branches])
                 variables.computed.update(*[branch.computed for branch in branches])
             case SubSelect(select):
                 self._plan_sub_select(select, context, variables)
             case Bind(expression, name):
                 self._plan_expression(expression, context, variables.bound)
-                variables.add_known({name})
+                variables.add_supplied({name})
                 variables.computed.add(name)
             case Values(names, always_bound):
                 self.values_block_variables |= names
-                variables.add_known(always_bound)
+                variables.add_supplied(always_bound)
 
     def _plan_sub_select(self, select: Select, context: _GroupContext, variables: _VariableState) -> None:
         if context.given is not None and not select.star_text_span:
@@ -315,7 +319,7 @@ class _LookupPlanner:
         self, triples: list[Triple], context: _GroupContext, variables: _VariableState, *, is_first: bool
     ) -> str:
         """Write triple patterns as chains, or return an empty text if they are better left as they are."""
-        is_lookup = self._allows_lifting and not is_first and can_look_up(triples, variables.known)
+        is_lookup = self._allows_lifting and not is_first and can_look_up(triples, variables.known, variables.supplied)
         if context.given is None and (context.starts is None or not is_lookup):
             return ""
         has_blank_nodes = any(name.startswith("_:") for name in list_variables(triples))
@@ -350,8 +354,12 @@ def _list_steps(elements: Iterable[GroupElement]) -> list[list[GroupElement]]:
     return steps
 
 
-def _has_only_lookups(parent: GroupElement, known: AbstractSet[str]) -> bool:
+def _has_only_lookups(parent: GroupElement, known: AbstractSet[str], supplied: AbstractSet[str]) -> bool:
     """Check that an element has inner groups, and that lookups from `known` variables reach all their patterns."""
+    match parent:
+        case NamedGraphPattern(str(name), GroupGraphPattern([first, *_])):
+            if name not in known and not isinstance(first, TriplesBlock):
+                return False  # Oxigraph would go through all graphs
     groups = list_inner_groups(parent)
     for group in groups:
         names = set(known)
@@ -359,7 +367,9 @@ def _has_only_lookups(parent: GroupElement, known: AbstractSet[str]) -> bool:
         for step in steps:
             triples = list(list_joined_triples(step))
             is_triples = isinstance(step[0], TriplesBlock)
-            if not (can_look_up(triples, names) if is_triples else _has_only_lookups(step[0], names)):
+            if not (
+                can_look_up(triples, names, supplied) if is_triples else _has_only_lookups(step[0], names, supplied)
+            ):
                 return False
             names |= list_variables(triples)
     return bool(groups)

@@ -97,6 +97,20 @@ def test_lookups_do_not_change_the_solutions(seed):
     assert compared_count > 10
 
 
+@pytest.mark.parametrize(
+    "where",
+    [
+        "?s a :Sensor ; :site ?w OPTIONAL { ?t :role 'manager' ; :site ?w }",
+        "?s :status 'on' ; :site ?w BIND(1 AS ?v) ?t a :Gateway ; :site ?w",
+        "?s a :Sensor OPTIONAL { ?s :v ?v . :hub :has ?t . ?t :alarm ?w }",
+        "?s a :Sensor GRAPH ?g { BIND(1 AS ?v) ?s :w ?w }",
+        "?s a :Sensor OPTIONAL { ?s :v ?v ; :t ?t } :room :has ?s",
+    ],
+)
+def test_oxigraph_keeps_its_plan_where_lookups_could_read_much_for_each_row(where):
+    assert "LATERAL" not in translation.translate_pattern_for_oxigraph(expand_names(f"{{ {where} }}"))
+
+
 @pytest.fixture(scope="module")
 def sensors():
     store = Store()
