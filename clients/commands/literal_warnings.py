@@ -67,7 +67,8 @@ def find_literal_warnings(formats: Mapping[Path, RdfFormat]) -> Iterator[str]:
     """Yield at most one warning for each kind of literal in some valid files, with the first file that has one."""
     remaining_checks = list(_CHECKS)
     for file, format_ in formats.items():
-        if suspected_checks := _search_bytes(file, format_, remaining_checks):
+        # A pipe cannot be read again.
+        if file.is_file() and (suspected_checks := _search_bytes(file, format_, remaining_checks)):
             for check, warning in _find_examples(file, format_, suspected_checks):
                 remaining_checks.remove(check)
                 yield f"{file}: {warning}"
