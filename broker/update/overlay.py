@@ -17,6 +17,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity
 
+_MAX_BUILT_QUADS = 400_000  # the general planner compresses the quads of a larger update
 _MAX_MATCHES_OF_SUBJECT = 1000
 _MAX_MATCHES_OF_OBJECT = 64  # with more, another order of the patterns may be better
 _KEY_GETTERS = [(attrgetter(node, "predicate"), attrgetter(node)) for node in ("subject", "object")]
@@ -46,6 +47,7 @@ class StoreOverlay:
         self._store = store
         self._rights = rights
         self._remaining_steps = max_steps
+        self._remaining_quads = _MAX_BUILT_QUADS
         self._inserted: set[Quad] = set()
         self._deleted: set[Quad] = set()  # a quad that is in both sets was inserted last
         self._inserted_index = _QuadIndex(self._inserted) if is_read_after_writes else None
@@ -65,6 +67,13 @@ class StoreOverlay:
         """Take steps from the budget."""
         self._remaining_steps -= steps
         if self._remaining_steps < 0:
+            raise NeedsGeneralPlannerError
+
+    def reserve_quads(self, count: int) -> None:
+        """Take the steps and the memory for building quads from the budget."""
+        self._remaining_steps -= count
+        self._remaining_quads -= count
+        if self._remaining_steps < 0 or self._remaining_quads < 0:
             raise NeedsGeneralPlannerError
 
     def find_quads(self, subject: Any, predicate: Any, object_: Any, graph: Any) -> list[Quad]:

@@ -36,7 +36,7 @@ from .general_planner import WhereClauseEvaluator
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
 from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
-from .where_steps import NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
+from .where_steps import MAX_SOLUTIONS, NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 
 # A quad of a template and, if a lookup has the same object, that lookup's pattern and the slot of its match.
 _QuadToBuild: TypeAlias = tuple[QuadSlots, tuple[QuadSlots, int] | None]
@@ -204,7 +204,7 @@ class PreparedOperation:
         solutions = self._start_solutions(slots, operation.values_rows, overlay) if self.values_slots else [slots]
         for step in self.where_steps:
             solutions = step(solutions, overlay)
-        overlay.spend(len(solutions) * (len(self.delete_template) + len(self.insert_template)))
+        overlay.reserve_quads(len(solutions) * (len(self.delete_template) + len(self.insert_template)))
         for slot in self.blank_node_slots:
             for slots in solutions:
                 slots[slot] = BlankNode()
@@ -217,6 +217,8 @@ class PreparedOperation:
         return deleted, inserted
 
     def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:
+        if len(rows) > MAX_SOLUTIONS:
+            raise NeedsGeneralPlannerError
         overlay.spend(len(rows))
         solutions = []
         for row in rows:

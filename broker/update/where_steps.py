@@ -30,6 +30,7 @@ QuadSlots: TypeAlias = tuple[int, int, int, int]  # of a subject, predicate, obj
 Step: TypeAlias = Callable[[list[Slots], StoreOverlay], list[Slots]]
 
 NOW = TemplateVariable("NOW()")  # no variable of a client has this name
+MAX_SOLUTIONS = 100_000  # of one operation, which keeps them all in memory
 _MAX_LOOKUP_ORDERS = 8
 _RDF_TYPE = NamedNode(f"{RDF}type")
 
@@ -239,6 +240,8 @@ def _create_lookup_step(pattern: QuadSlots, quad_slot: int) -> Step:
                     result[object_] = quad.object
                 result[quad_slot] = quad
                 results.append(result)
+            if len(results) > MAX_SOLUTIONS:
+                raise NeedsGeneralPlannerError
         return results
 
     return look_up
@@ -268,6 +271,8 @@ def _create_optional_step(steps: Sequence[Step]) -> Step:
             for step in steps:
                 extended = step(extended, overlay)
             results += extended or [slots]
+            if len(results) > MAX_SOLUTIONS:
+                raise NeedsGeneralPlannerError
         return results
 
     return extend_if_possible

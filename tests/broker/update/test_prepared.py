@@ -249,7 +249,7 @@ def test_now_is_one_canonical_time_and_uuids_differ():
         "INSERT { e:s e:p ?v40 } WHERE { BIND('ab' AS ?v0) "
         + " ".join(f"BIND(CONCAT(?v{number}, ?v{number}) AS ?v{number + 1})" for number in range(40))
         + " }",
-        f"INSERT {{ e:s e:p ?v }} WHERE {{ VALUES ?v {{ {'1 ' * 600_000} }} }}",
+        f"INSERT {{ e:s e:p ?v }} WHERE {{ VALUES ?v {{ {'1 ' * 200_000} }} }}",
     ],
     ids=["product", "doubled string", "rows"],
 )
