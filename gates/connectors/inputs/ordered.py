@@ -44,7 +44,7 @@ class OrderedApplier:
         """Convert the pending deliveries with `settings` if that is still to do, and apply their first batch."""
         if deliveries[0].converted_with is not settings:
             await self._convert(list(_select_pending(deliveries)), settings)
-        if batch := _take_batch(_select_pending(deliveries), settings.config.batch):
+        if batch := _take_batch(deliveries, settings.config.batch):
             with suppress(SettingsReplaced):
                 await self._apply_batch(batch)
 
@@ -177,13 +177,17 @@ def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
 
 
 def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delivery]:
-    """Return the first deliveries that are from one partition and have up to `max_updates` together.
+    """Return the first pending deliveries that are from one partition and have up to `max_updates` together.
 
     A message that may have been applied stays alone, since its neighbors may not have been.
     """
     batch: list[Delivery] = []
     update_count = 0
     for delivery in deliveries:
+        if update_count >= max_updates:
+            break
+        if delivery.state is not DeliveryState.PENDING:
+            continue
         update_count += len(_get_converted(delivery).elements) or 1
         if batch and (
             update_count > max_updates

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -57,16 +57,18 @@ class SettingsSwitch:
             raise InputClosed("the input is stopping")
         return self.current
 
-    @contextlib.asynccontextmanager
-    async def hold(self) -> AsyncIterator[InputSettings]:
-        """Yield the result of `wait_until_resumed`, and keep those settings in force until the block ends."""
+    def hold(self) -> contextlib.AbstractAsyncContextManager[InputSettings, None]:
+        """Return a context with the result of `wait_until_resumed`, which stays in force until the block ends."""
+        return self  # an asynchronous generator would be registered with the event loop for each message
+
+    async def __aenter__(self) -> InputSettings:
         settings = await self.wait_until_resumed()
         self._holder_count += 1
-        try:
-            yield settings
-        finally:
-            self._holder_count -= 1
-            self._is_released.set()
+        return settings
+
+    async def __aexit__(self, *_: object) -> None:
+        self._holder_count -= 1
+        self._is_released.set()
 
     async def sleep(self, delay_s: float) -> None:
         """Wait for `delay_s`, or until the settings are replaced."""

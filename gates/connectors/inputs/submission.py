@@ -41,6 +41,7 @@ class UpdateSubmitter:
         self._attempts = attempts
         self._timeout_count = 0  # of single messages, since the last success
         self._cooldown_ends_at = 0.0
+        self._is_journaled = False  # whether the last update got a record, for which it had to wait
         settings.add_listener(self._forget_timeouts)
 
     async def submit(self, batch: Sequence[Delivery], elements: Elements) -> UpdateResult | None:
@@ -72,6 +73,7 @@ class UpdateSubmitter:
                 await self._attempts.back_off(error)
             else:
                 self._timeout_count = 0
+                self._is_journaled = result is not None and result.journal_sequence_number is not None
                 return result
 
     async def was_applied(self, delivery: Delivery) -> bool:
@@ -81,7 +83,8 @@ class UpdateSubmitter:
         return await self._attempts.repeat(partial(self._writes.was_applied, delivery.idempotency_key))
 
     async def _submit_once(self, batch: Sequence[Delivery], key: str, elements: Elements) -> UpdateResult | None:
-        await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
+        if not self._is_journaled:  # an update in memory completes without yielding to other clients
+            await asyncio.sleep(0)
         if (cooldown_s := self._cooldown_ends_at - time.monotonic()) > 0:
             await self._settings.sleep(cooldown_s)
         async with self._settings.hold() as settings:
