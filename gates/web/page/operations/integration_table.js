@@ -42,7 +42,7 @@ const COLUMNS = [
   ["Silent for", row => (row.silence_s === undefined ? "–" : formatUptime(row.silence_s)), "number"],
   ["Failed", row => row.failed, "number"],
   ["To retry", row => formatCount(row.kept ?? null), "number"],
-  ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "prose"],
+  ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "wrapped"],
   ["Last problem", row => row.trouble || row.lastFailure || "–", "prose"],
 ];
 const EXAMPLE_SETTINGS = `# Apply an update for each MQTT message.
