@@ -114,7 +114,7 @@ class ElementOutcome(StrEnum):
 
     CHANGED = "changed"
     UNCHANGED = "unchanged"  # its data was already there
-    LATE = "late"  # only histories get it, because the dataset has a newer reading
+    LATE = "late"  # it replaces nothing, because the dataset has a newer reading
     FUTURE = "future"  # only histories get it, because its time is implausible
     UNMATCHED = "unmatched"
     SKIPPED = "skipped"  # it lacks a value

@@ -27,7 +27,7 @@ from triplewire.broker.sparql.lexer import tokens
 
 from .combined import combine_updates
 from .effects import Effect, merge_effects
-from .reading_order import find_outdated_elements
+from .reading_order import find_outdated_elements, select_observations
 
 PlanFunction: TypeAlias = Callable[[Update], tuple[QuadDelta, list[Effect]]]
 
@@ -70,7 +70,23 @@ def plan_elements(update: Update, plan: PlanFunction, store: Container[Quad]) ->
         outcomes.insert(index, outcome)
     # A late element follows any other with the same time, and the last value for a time must win.
     displaced = _build_displaced_deltas(current_run, overwritten, store) + _build_displaced_deltas(run, outdated, store)
-    return ElementPlan(current_run.delta, outcomes, displaced)
+    observations = {
+        quad
+        for index, outcome in outdated.items()
+        if outcome is ElementOutcome.LATE
+        for quad in select_observations(run.effects[index], elements.times[index])
+    }
+    return ElementPlan(_add_quads(current_run.delta, observations, run.delta), outcomes, displaced)
+
+
+def _add_quads(delta: QuadDelta, quads: set[Quad], source: QuadDelta) -> QuadDelta:
+    """Extend a delta by those of some quads that `source` inserts, and by their new graphs."""
+    if not (quads := {quad for quad in quads if quad in source.inserted}):
+        return delta
+    graphs = source.implicitly_created_graphs.intersection(quad.graph_name for quad in quads)
+    return replace(
+        delta, inserted={*delta.inserted, *quads}, implicitly_created_graphs=delta.implicitly_created_graphs | graphs
+    )
 
 
 def _run_elements(update: Update, indexes: Sequence[int], plan: PlanFunction) -> _Run:

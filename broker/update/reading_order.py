@@ -3,6 +3,9 @@
 An element's time is the value of some property of some subject, which together are a *slot*. The element is *late* if
 it deletes a later time from that slot. A time in the future is not trusted: it never replaces a plausible time, and
 any reading replaces it. So the dataset ends with the same reading in whichever order the readings arrive.
+
+A late element can also add an *observation*: a resource with the reading's time, which replaces nothing. That is right
+in any order, so the dataset gets it.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, TypeAlias
 
-from pyoxigraph import Literal, NamedNode, Quad
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.model import ElementOutcome
 from triplewire.broker.namespaces import XSD
@@ -32,6 +35,8 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     sensor and of its gateway, is late only if it is late for all of them.
     """
     horizon = datetime.now(UTC) + _MAX_CLOCK_SKEW
+    if _are_in_order(effects, times, horizon):
+        return {}
     newest_by_slot: dict[_Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
     outcomes = {}
     for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
@@ -50,6 +55,28 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     return outcomes
 
 
+def _are_in_order(effects: Sequence[Effect], times: Sequence[datetime], horizon: datetime) -> bool:
+    """Check cheaply for the usual case, in which no element is from the future or deletes a later time."""
+    for effect, time in zip(effects, times, strict=True):
+        for quad in effect.deleted:
+            if (_read_time(quad.object) or time) > time:
+                return False
+    return max(times) <= horizon
+
+
+def select_observations(effect: Effect, time: datetime) -> set[Quad]:
+    """Return the quads of an element's observations, with their blank nodes and the links to them."""
+    replaced = {(quad.subject, quad.predicate) for quad in effect.deleted}
+    nodes = {slot[0] for slot, inserted_time in _list_times(effect.inserted) if inserted_time == time}
+    nodes -= {subject for subject, _ in replaced}
+    nodes -= {quad.object for quad in effect.inserted if (quad.subject, quad.predicate) in replaced}
+    quads = {quad for quad in effect.inserted if quad.object in nodes}
+    while new_quads := {quad for quad in effect.inserted - quads if quad.subject in nodes}:
+        quads |= new_quads
+        nodes |= {quad.object for quad in new_quads if isinstance(quad.object, BlankNode)}
+    return quads
+
+
 def parse_reading_time(text: str) -> datetime:
     """Parse an xsd:dateTime, which is in UTC unless it has a zone. Raise `ValueError` if Python cannot represent it."""
     if "T24:" in text:
@@ -60,10 +87,14 @@ def parse_reading_time(text: str) -> datetime:
 
 def _list_times(quads: Iterable[Quad]) -> Iterator[tuple[_Slot, datetime]]:
     for quad in quads:
-        term = quad.object
-        if type(term) is Literal and term.datatype in _TIME_DATATYPES:
-            try:
-                time = parse_reading_time(term.value)
-            except ValueError:
-                continue
+        if (time := _read_time(quad.object)) is not None:
             yield (quad.subject, quad.predicate, quad.graph_name), time
+
+
+def _read_time(term: object) -> datetime | None:
+    if type(term) is not Literal or term.datatype not in _TIME_DATATYPES:
+        return None
+    try:
+        return parse_reading_time(term.value)
+    except ValueError:
+        return None

@@ -92,6 +92,18 @@ def test_each_element_has_its_own_outcome(before):
     assert plan.outcomes == ["changed", "unchanged", "late", "future", "unmatched", "changed"]
 
 
+def test_late_reading_still_adds_its_observation():
+    observation = "{time} ; <urn:made> [ <urn:when> {time} ; <urn:result> [ <urn:number> {value} ] ] ; <urn:v> ["
+    template = ONE_OPERATION.replace("{time}", f"{observation} <urn:replaceable> {{time}} ]")
+    store = create_store()
+    for day in 2, 1:
+        store = apply_to_copy(store, plan_readings(store, [("a", day)], template, GENERAL).delta)
+    numbers = store.query("SELECT DISTINCT ?n { <urn:a> <urn:made>/<urn:result>/<urn:number> ?n } ORDER BY ?n")
+    assert [number.value for (number,) in numbers] == ["1", "2"]
+    times = store.query("SELECT ?at { ?s <urn:at>|<urn:replaceable> ?at }")
+    assert [time.value for (time,) in times] == ["2020-01-03T00:00:00Z"] * 2
+
+
 def test_journal_record_has_the_displaced_readings_where_earlier_versions_ignore_them():
     plan = plan_readings(create_store(), [("a", 2), ("a", 1), ("a", 3)])
     data = encode_record(JournalRecord.from_delta(plan.delta.with_elements(plan.outcomes, plan.displaced), 1, 0, ""))
