@@ -34,9 +34,9 @@ async def test_message_with_too_many_elements_evicts_nothing(run_connectors):
     async with run_connectors(inputs={"a": build_post_settings(elements=2, set_aside_bytes=4000)}) as connectors:
         with pytest.raises(MalformedRequest):
             await connectors.apply_post(Post("a", b"first"))
-        for _ in range(5):
+        for number in range(5):
             with pytest.raises(RequestTooLarge, match="elements"):
-                await connectors.apply_post(Post("a", encode_readings(*range(100))))
+                await connectors.apply_post(Post("a", encode_readings(number, *range(100))))
         first, _ = await connectors.get_retrier("a").read_page(ALL_NUMBERS)
         assert first.message.body == b"first"
         assert read_health(connectors)["set_aside_lost"] == 4
