@@ -29,8 +29,7 @@ from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX
 from .conflicts import ValueConflicts
 from .dataframes import map_to_quads
 from .lexical import SOSA
-from .mappings import override_source_paths
-from .plan import MappingPlan
+from .plan import MappingPlan, override_source_paths
 from .point_mapping import PointMapping
 
 PREVIEW_ROWS: Final = 1000

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 
 from triplewire.clients.historic.rml.mapping import read_rml
 from triplewire.clients.historic.short_mapping.mapping_file import read_toml_mapping
 
-from .errors import SourceError
 from .plan import MappingPlan
 
 
@@ -24,16 +21,3 @@ def read_mapping(path: Path, base_iri: str = "http://localhost/") -> MappingPlan
         MappingError: The file cannot be read or is invalid.
     """
     return read_toml_mapping(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)
-
-
-def override_source_paths(mapping: MappingPlan, paths: Mapping[str, str]) -> MappingPlan:
-    """Return the mapping with the paths of the named sources replaced.
-
-    Raises:
-        SourceError: The mapping has no source with one of the names.
-    """
-    names = [source.name for source in mapping.sources]
-    if unknown := [name for name in paths if name not in names]:
-        raise SourceError(f"the mapping has no source {unknown[0]!r}; its sources are {', '.join(names)}")
-    sources = tuple(replace(source, path=paths.get(source.name, source.path)) for source in mapping.sources)
-    return replace(mapping, sources=sources)

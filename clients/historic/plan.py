@@ -11,9 +11,12 @@ characters are unescaped. The datatype xsd:string is omitted.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
+
+from .errors import SourceError
 
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""
@@ -315,6 +318,19 @@ class MappingPlan:
     sources: tuple[MappingSource, ...]
     rules: tuple[QuadMappingRule, ...]
     base_iri: str = "http://localhost/"
+
+
+def override_source_paths(mapping: MappingPlan, paths: Mapping[str, str]) -> MappingPlan:
+    """Return the mapping with the paths of the named sources replaced.
+
+    Raises:
+        SourceError: The mapping has no source with one of the names.
+    """
+    names = [source.name for source in mapping.sources]
+    if unknown := [name for name in paths if name not in names]:
+        raise SourceError(f"the mapping has no source {unknown[0]!r}; its sources are {', '.join(names)}")
+    sources = tuple(replace(source, path=paths.get(source.name, source.path)) for source in mapping.sources)
+    return replace(mapping, sources=sources)
 
 
 class RowRejectionReason(StrEnum):

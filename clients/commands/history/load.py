@@ -25,12 +25,12 @@ from triplewire.clients.historic.loading.resume import (
     short_hash,
     total_source_bytes,
 )
-from triplewire.clients.historic.mappings import override_source_paths, read_mapping
+from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.output import MappingRunSettings, PartFileSettings
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plain.run import MAX_VALUES, run_mapping_without_spark
-from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.plan import MappingPlan, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses

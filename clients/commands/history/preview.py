@@ -10,10 +10,9 @@ from typing import Final
 import click
 
 from triplewire.clients.historic.errors import SparkRequired
-from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview, extract_readings, map_all_rows, preview_files
-from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.plan import MappingPlan, override_source_paths
 from triplewire.clients.historic.reading_table import (
     MAX_TABLE_READINGS,
     READING_TABLE_HEADINGS,

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.input_size import count_values_per_row
-from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.output import (
     PARTS_OUTPUT_KIND,
@@ -27,7 +26,7 @@ from triplewire.clients.historic.parts.quarantine_folder import (
     write_local_quarantine,
 )
 from triplewire.clients.historic.parts.report import MappingReport
-from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource
+from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.unpacked import list_local_files, unpack_sources

@@ -12,9 +12,9 @@ from support.drafts import list_readings
 from support.mapping_files import form
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
-from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import preview_files
+from triplewire.clients.historic.plan import override_source_paths
 
 pa = pytest.importorskip("pyarrow")
 pq = pytest.importorskip("pyarrow.parquet")

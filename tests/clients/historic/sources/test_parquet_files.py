@@ -8,8 +8,9 @@ import pytest
 
 from triplewire.clients.historic import map_to_quads
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.mappings import override_source_paths, read_mapping
+from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.plain.preview import preview_files
+from triplewire.clients.historic.plan import override_source_paths
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.spark.internals import get_hadoop_configuration
 
