@@ -20,6 +20,7 @@ TESTS_FOR_OLDEST_VERSION = (
     "spark/test_internals.py",
     "sources/test_positions.py",
     "sources/test_parquet_files.py",
+    "sources/test_shared_files.py",
     "test_example.py",
     "parts/test_parts.py",
     "archive/test_archiving.py::test_archive_equals_journal_and_can_be_continued_after_moving",
