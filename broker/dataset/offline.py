@@ -30,7 +30,7 @@ from triplewire.broker.wire.dumps import build_marker
 from .delta_writer import write_delta
 from .epochs import forget_epochs
 from .opening import open_dataset
-from .own_files import remove_store
+from .own_files import check_store_folder, remove_store
 
 JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
@@ -122,6 +122,7 @@ class OfflineRdfLoader:
             yield pyoxigraph.Store()
             return
         path = self._directory / "loading"
+        check_store_folder(path)
         remove_store(path)
         try:
             yield pyoxigraph.Store(str(path))

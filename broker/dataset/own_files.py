@@ -40,9 +40,25 @@ def check_no_foreign_files(directory: Path) -> None:
     """
     if any(os.path.lexists(directory / name) for name in ("lock", SEGMENTS_FOLDER, SNAPSHOTS_FOLDER, "store/CURRENT")):
         return
-    for path in [*(directory / name for name in _STATE_FILES), *directory.glob("store/[!.]*")]:
-        if os.path.lexists(path) and not _STORE_FILE_REGEX.fullmatch(path.name) and path.name != "lost+found":
-            raise StoreError(f"{path} is not a broker's file, and is in the way: move it, or name another directory")
+    for name in _STATE_FILES:
+        if os.path.lexists(directory / name):
+            raise _make_obstacle_error(directory / name)
+    check_store_folder(directory / "store")
+
+
+def check_store_folder(folder: Path) -> None:
+    """Check that a folder is missing, empty or a store's. RocksDB would take a file such as `2024.log` for its own.
+
+    Raises:
+        StoreError: The folder has other files.
+    """
+    paths = [path for path in folder.glob("[!.]*") if path.name not in ("lost+found", "LOG")]
+    if paths and folder / "LOCK" not in paths:
+        raise _make_obstacle_error(min(paths))
+
+
+def _make_obstacle_error(path: Path) -> StoreError:
+    return StoreError(f"{path} is not a broker's file, and is in the way: move it, or name another directory")
 
 
 def remove_store(folder: Path) -> None:
@@ -62,4 +78,5 @@ def remove_temporary_files(directory: Path) -> None:
             shutil.rmtree(leftover, ignore_errors=True)
         else:
             leftover.unlink(missing_ok=True)
-    remove_store(directory / "loading")
+    if (directory / "loading" / "LOCK").exists():
+        remove_store(directory / "loading")

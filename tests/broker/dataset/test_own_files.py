@@ -22,14 +22,14 @@ def write_files(directory, *names):
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_files_with_names_like_temporary_ones_survive_two_starts(tmp_path, engine):
-    names = ("thesis.draft", "mail/a.draft", "snapshots/a.draft", "readers/csv.py", "loading/plan.txt", "lock")
+    names = ("thesis.draft", "mail/a.draft", "snapshots/a.draft", "readers/csv.py", "loading/20240101.log", "lock")
     write_files(tmp_path, *names)
     for _ in range(2):
         open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig()).close()
     assert {(tmp_path / name).read_text() for name in names} == {"mine"}
 
 
-@pytest.mark.parametrize("name", ["store.json", "count.json", "store/cart.js"])
+@pytest.mark.parametrize("name", ["store.json", "count.json", "store/20240101.log"])
 def test_new_directory_with_a_name_that_the_broker_needs_is_refused_each_time(tmp_path, name):
     write_files(tmp_path, name)
     for _ in range(2):
