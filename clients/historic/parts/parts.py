@@ -34,6 +34,7 @@ from .sorting import (
 )
 from .summary import list_summary_columns, summarize_records
 
+_EMPTY_STAGE_RULE: Final = "org.apache.spark.sql.execution.adaptive.AQEPropagateEmptyRelation"
 _PART_FILE_NAME_REGEX: Final = re.compile(r"part-([0-9]+)-[^/]*$")
 
 
@@ -96,7 +97,7 @@ def write_sorted_quad_records(
         *list_summary_columns(merged),
     )
     kind = F.col("kind")
-    with _configure_spark_to_sort_once(spark):
+    with _configure_spark_for_writing(spark):
         lines.persist(StorageLevel.DISK_ONLY)
         try:
             writer = lines.where(kind.isNotNull()).select("value", kind).write.partitionBy("kind")
@@ -114,7 +115,7 @@ def write_sorted_quad_records(
 
 
 @contextmanager
-def _configure_spark_to_sort_once(spark: SparkSession) -> Iterator[None]:
+def _configure_spark_for_writing(spark: SparkSession) -> Iterator[None]:
     """Change Spark's settings within the block, so that one sort serves both the aggregation and the writing.
 
     Spark then aggregates in sorted order, and a task keeps one file open for each kind of output.
@@ -122,17 +123,22 @@ def _configure_spark_to_sort_once(spark: SparkSession) -> Iterator[None]:
     overrides = {
         "spark.sql.execution.useObjectHashAggregateExec": "false",
         "spark.sql.maxConcurrentOutputFileWriters": "8",
-        # Choosing an encoding for each column takes longer than reading the persisted records twice.
+        # This rule drops a stage without output from the plan, together with its count of filtered rows.
+        "spark.sql.adaptive.optimizer.excludedRules": _EMPTY_STAGE_RULE,
+        # Spark compresses the persisted records on disk, so it need not also choose an encoding for each column.
         "spark.sql.inMemoryColumnarStorage.compressed": "false",
     }
-    previous = {key: str(spark.conf.get(key)) for key in overrides}
+    previous = {key: spark.conf.get(key, None) for key in overrides}
     for key, value in overrides.items():
         spark.conf.set(key, value)
     try:
         yield
     finally:
-        for key, value in previous.items():
-            spark.conf.set(key, value)
+        for key, previous_value in previous.items():
+            if previous_value is None:
+                spark.conf.unset(key)
+            else:
+                spark.conf.set(key, previous_value)
 
 
 def write_nquads_part_files(

@@ -128,3 +128,21 @@ def test_random_files_give_the_same_result(
 @pytest.mark.parametrize("name", ["seattle-weather.toml", pytest.param("seattle-weather.ttl", marks=pytest.mark.soak)])
 def test_example_gives_the_same_result_with_generated_code(spark, tmp_path, name):
     assert_same_results(spark, read_mapping(ROOT / "conf/historic" / name, "http://localhost/"), tmp_path, part_count=1)
+
+
+@pytest.mark.usefixtures("large_input_settings")
+@pytest.mark.parametrize("rows", ["", "2020-01-01,,a\n2020-01-02,1,a\n"], ids=["all_filtered", "gaps"])
+def test_omissions_are_counted_with_adaptive_execution(spark, tmp_path, rows):
+    (tmp_path / "data.csv").write_text(f"time,t,station\n{rows}2020-01-03,1,b\n")
+    (tmp_path / "mapping.toml").write_text("""
+        base = "http://example.org/"
+        sensor = { column = "station" }
+        source = { path = "data.csv", keep = { station = ["a"] } }
+        time = { column = "time" }
+        observation = [{ property = "temperature", value = "t" }]
+    """)
+    plan = read_mapping(tmp_path / "mapping.toml")
+
+    report = assert_same_results(spark, PointMapping(plan, ("sensor",), ("key",)), tmp_path, part_count=1)
+
+    assert (report.filtered, report.missing_cells) == (1, {"t": 1} if rows else {})
