@@ -226,18 +226,6 @@ def test_tile_editor_previews_the_query_with_the_selection_and_keeps_save_in_sig
     click_button(dialog, "Cancel")
 
 
-def test_live_bars_keep_their_baseline_until_a_value_falls_to_it(page, show, broker):
-    post_update(broker, "INSERT DATA { <urn:a> <urn:t> 21.4 . <urn:b> <urn:t> 22.2 }")
-    show({"title": "Bars", "view": "chart", "sparql": "SELECT * { ?room <urn:t> ?t } ORDER BY ?room"})
-    expect(page.locator(".bar-scale")).to_have_text("from 21")
-    for value, labels in (("30.5", ["from 21"]), ("10.5", []), ("22.2", [])):
-        post_update(
-            broker, f"DELETE {{ <urn:b> <urn:t> ?t }} INSERT {{ <urn:b> <urn:t> {value} }} WHERE {{ <urn:b> ?p ?t }}"
-        )
-        expect(page.locator(".bar-chart .value").last).to_have_text(value)
-        expect(page.locator(".bar-scale")).to_have_text(labels)
-
-
 def test_units_limits_and_decimals_apply_to_tables_and_bars(page, show):
     sparql = "SELECT * { VALUES (?room ?year ?t) { ('a' 2024 21.4) ('b' 2025 22) ('c' 2026 22.2) } } ORDER BY ?room"
     options = {"unit": "°C", "warnBelow": "21.5", "warnAbove": "22", "value": "t"}
@@ -248,8 +236,7 @@ def test_units_limits_and_decimals_apply_to_tables_and_bars(page, show):
         expect(rows.last.get_by_role("img", name="Above 22 °C")).to_be_visible()
         expect(tile(page, title).get_by_role("img")).to_have_count(2)
     widths = page.locator(".bar").evaluate_all("bars => bars.map(bar => parseFloat(bar.style.width))")
-    assert widths == pytest.approx([100 * (value - 21) / 1.2 for value in (21.4, 22, 22.2)], abs=0.1)
-    expect(tile(page, "chart")).to_contain_text("start at 21 °C")
+    assert widths == pytest.approx([100 * value / 22.2 for value in (21.4, 22, 22.2)], abs=0.1)
 
 
 def test_numbers_keep_their_line_and_share_a_row_on_a_phone(page, show):

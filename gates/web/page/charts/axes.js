@@ -5,6 +5,7 @@ import { LABEL_FONT, measureText, shortenText } from "./text.js";
 
 const DAY_MS = 86_400_000;
 const MAX_LEVEL_CHARACTERS = 20;
+const BAR_LABEL_GAP = 14;
 const DATE = "\n{YYYY}-{MM}-{DD}";
 // Each row has the smallest tick interval, the usual format, and what is appended when the year, month or day changes.
 const TIME_FORMATS = [
@@ -24,8 +25,12 @@ const ALL_STEPS = listSteps([1, 2, 2.5, 5], -32);
 const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
 const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
 
-/** Return the x axis, which shows local times, and the y axis. `levels` are texts for its values 0, 1, 2... */
-export function createAxes(unit, levels) {
+/**
+ * Return the x axis, which shows local times, and the y axis. `levels` are texts for its values 0, 1, 2...
+ *
+ * @param getBarAxis For a chart of bars, returns the present `barAxis` of `TimeChart.show`.
+ */
+export function createAxes(unit, levels, getBarAxis = null) {
   const style = {
     font: LABEL_FONT,
     labelFont: LABEL_FONT,
@@ -36,7 +41,14 @@ export function createAxes(unit, levels) {
   };
   const measureTicks = (_, texts) => Math.ceil(Math.max(24, ...(texts ?? []).map(measureText))) + 12;
   return [
-    { ...style, space: 84, values: TIME_FORMATS, size: 34, lineGap: 1.2 },
+    {
+      ...style,
+      space: 84,
+      values: TIME_FORMATS,
+      size: 34,
+      lineGap: 1.2,
+      ...(getBarAxis && createBarTicks(getBarAxis)),
+    },
     {
       ...style,
       incrs: chooseSteps,
@@ -50,6 +62,31 @@ export function createAxes(unit, levels) {
       }),
     },
   ];
+}
+
+/** Return the options of an x axis that names intervals below their middles, as many as there is room for. */
+function createBarTicks(getBarAxis) {
+  let labels = [];
+  const splits = (plot, _axis, min, max) => {
+    const { intervals, label } = getBarAxis();
+    const findMiddle = ([start, end]) => (start + end) / 2;
+    const visibleIntervals = intervals.filter(interval => findMiddle(interval) >= min && findMiddle(interval) <= max);
+    if (visibleIntervals.length === 0) return [];
+    const sampleTexts = visibleIntervals.slice(0, 12).flatMap(([start]) => Object.values(label(start)));
+    const labelWidth = Math.max(...sampleTexts.map(measureText)) + BAR_LABEL_GAP;
+    const intervalMs = (visibleIntervals.at(-1)[1] - visibleIntervals[0][0]) / visibleIntervals.length;
+    const intervalWidth = ((plot.bbox.width / devicePixelRatio) * intervalMs) / (max - min);
+    const step = Math.ceil(labelWidth / intervalWidth);
+    const namedIntervals = visibleIntervals.filter((_, index) => index % step === 0);
+    labels = namedIntervals.map(([start]) => label(start));
+    return namedIntervals.map(findMiddle);
+  };
+  const values = (_, ticks) =>
+    labels
+      .slice(0, ticks.length)
+      .map(({ name, context }, index) => (context === labels[index - 1]?.context ? name : `${name}\n${context}`));
+  const ticks = { show: true, size: 3, width: 1, stroke: resolveColor("var(--muted)") };
+  return { splits, values, ticks, gap: 2, grid: { show: false } };
 }
 
 /** Return the possible distances between the ticks of the y axis. Counts get no ticks such as 14.5. */

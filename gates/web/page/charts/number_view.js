@@ -94,16 +94,22 @@ export class NumberView extends DrawingView {
   }
 }
 
-/** Render one large number, or a small tile for each of several. Each is { name, iri, text, unit, limit, trend }. */
+/**
+ * Render one large number, or a small tile for each of several.
+ *
+ * Each figure is { name, iri, text, unit, limit }, and optionally has a `trend` line, a line of `detail`, and `isOld`.
+ */
 export function renderFigures(figures, hasLimits, emptyText) {
   if (figures.length > 1) return renderTiles(figures);
   return renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: emptyText }, hasLimits);
 }
 
-function renderQuantity({ text, unit, limit }) {
+const renderDetail = ({ detail }) => (detail ? el("div", { class: "figure-detail" }, detail) : null);
+
+function renderQuantity({ text, unit, limit, isOld }) {
   return el(
     "div",
-    { class: `quantity${limit ? ` beyond-limit ${limit.id}` : ""}` },
+    { class: `quantity${isOld ? " old" : ""}${limit ? ` beyond-limit ${limit.id}` : ""}` },
     limit && renderLimitSign(limit),
     el("span", { class: "value" }, text),
     unit && el("span", { class: "unit" }, ` ${unit}`),
@@ -119,6 +125,7 @@ function renderLargeFigure(figure, hasLimits) {
     { class: "large-number" },
     renderQuantity(figure),
     (caption.name || hasLimits) && renderName(caption),
+    renderDetail(figure),
     figure.trend,
   );
   element.style.setProperty("--characters", text.length + 0.6 * unit.length + (hasLimits ? 1 : 0)); // the font shrinks to fit
@@ -129,6 +136,8 @@ function renderTiles(figures) {
   return el(
     "ul",
     { class: "number-tiles" },
-    ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure), figure.trend)),
+    ...figures.map(figure =>
+      el("li", {}, renderName(figure), renderQuantity(figure), renderDetail(figure), figure.trend),
+    ),
   );
 }

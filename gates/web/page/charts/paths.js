@@ -1,9 +1,11 @@
-// Canvas drawing that uPlot's own lines lack: gaps, steps, bars, a band of the range, shaded periods and limits.
+// Canvas drawing that uPlot's own lines lack: gaps, steps, bars, ranges, partial values, shaded periods and limits.
 
 import { LABEL_FONT } from "./text.js";
 
 const LIMIT_AREA_OPACITY = 0.07;
+const PARTIAL_BAR_OPACITY = 0.3;
 // In CSS pixels.
+const RING_RADIUS = 3;
 const LONE_POINT_RADIUS = 1.2;
 const MIN_BAR_WIDTH = 2;
 const HATCH_SPACING = 10;
@@ -59,6 +61,45 @@ export function buildBars(plot, points, barEnds, seriesIndex, seriesCount) {
     fill.rect(x, zeroY, Math.max(1, width), Math.abs(height) < devicePixelRatio ? -devicePixelRatio : -height);
   }
   return { stroke: null, fill };
+}
+
+/** Draw a result of `buildBars` as pale bars with an outline, for intervals that are incomplete. */
+export function drawPartialBars(plot, { fill }, color) {
+  drawClipped(plot, 0, context => {
+    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: devicePixelRatio });
+    context.stroke(fill);
+    context.globalAlpha = PARTIAL_BAR_OPACITY;
+    context.fill(fill);
+  });
+}
+
+/** Draw each run of points as a dotted line that ends in a ring, for intervals that are incomplete. */
+export function drawPartialLine(plot, points, color, backgroundColor) {
+  const radius = RING_RADIUS * devicePixelRatio;
+  const rings = new Path2D();
+  for (const { run } of splitAtGaps(points)) {
+    const [time, value] = run.at(-1);
+    const [x, y] = [plot.valToPos(time, "x", true), plot.valToPos(value, "y", true)];
+    rings.moveTo(x + radius, y);
+    rings.arc(x, y, radius, 0, 2 * Math.PI);
+  }
+  drawClipped(plot, 2 * radius, context => {
+    Object.assign(context, { strokeStyle: color, fillStyle: backgroundColor, lineWidth: 1.5 * devicePixelRatio });
+    context.setLineDash([2 * devicePixelRatio, 3 * devicePixelRatio]);
+    context.stroke(buildPaths(plot, points, false).stroke);
+    context.setLineDash([]);
+    context.fill(rings);
+    context.stroke(rings);
+  });
+}
+
+function drawClipped({ ctx: context, bbox: { left, top, width, height } }, margin, draw) {
+  const area = new Path2D();
+  area.rect(left - margin, top - margin, width + 2 * margin, height + 2 * margin);
+  context.save();
+  context.clip(area);
+  draw(context);
+  context.restore();
 }
 
 /** Return { run, endTime } for each run of points with values, where `endTime` is that of the following gap. */

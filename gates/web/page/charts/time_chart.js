@@ -7,7 +7,7 @@ import { uPlot } from "../vendor/uplot.js";
 import { createAxes } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { Legend } from "./legend.js";
-import { buildBars, buildPaths, drawLimits, shadePeriods } from "./paths.js";
+import { buildBars, buildPaths, drawLimits, drawPartialBars, drawPartialLine, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
 
@@ -20,6 +20,10 @@ const HATCH_OPACITY_PERCENT = 60;
 const buildPlainPaths = uPlot.paths.linear(); // much faster than `buildPaths` for more points than pixels
 
 const isGap = ([, value]) => value === null;
+
+/** Return the points of a series that are partial, or those that are not, with gaps in place of the others. */
+const selectPoints = ({ pointsAndGaps, partialTimes }, arePartial) =>
+  pointsAndGaps.map(point => (partialTimes.has(point[0]) === arePartial ? point : [point[0], null]));
 
 /** Chart whose element fills its parent, which must have a height. */
 export class TimeChart {
@@ -75,23 +79,29 @@ export class TimeChart {
    * Replace the data with [{ id, name, points, isStepped }, ...]. Points may be in any order.
    *
    * A point is [milliseconds, value], or [milliseconds, mean, min, max]. The value null interrupts the line. With
-   * `isStepped`, a value holds until the next point.
+   * `isStepped`, a value holds until the next point. A series can also have `partialTimes`, the set of the times whose
+   * points are drawn as incomplete, and `describeTime`, which returns the readout's heading for the time of a point.
    *
    * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
    *   the visible part. `levels` are the texts for the values 0, 1, 2... `shadedPeriods`, each [start, end], are
    *   hatched. `emptyText` is shown if there are no points. With `barEnds`, a map from each point's time to the end
-   *   of its interval, the points are drawn as bars.
+   *   of its interval, the points are drawn as bars. `barAxis` then has all `intervals` of the axis, each [start, end],
+   *   and `label`, which returns the { name, context } for a start.
    */
   show(series, details = {}) {
     this.details = details;
-    this.series = series.map(({ name, id = name, points, isStepped = false }) => ({
-      id,
-      name,
-      isStepped,
-      points: points
-        .filter(point => Number.isFinite(point[0]) && (isGap(point) || point.every(Number.isFinite)))
-        .sort((a, b) => a[0] - b[0]),
-    }));
+    this.series = series.map(
+      ({ name, id = name, points, isStepped = false, partialTimes = new Set(), describeTime = formatDateTime }) => ({
+        partialTimes,
+        describeTime,
+        id,
+        name,
+        isStepped,
+        points: points
+          .filter(point => Number.isFinite(point[0]) && (isGap(point) || point.every(Number.isFinite)))
+          .sort((a, b) => a[0] - b[0]),
+      }),
+    );
     this.legend.show(this.series);
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
     this.draw();
@@ -140,11 +150,13 @@ export class TimeChart {
     const [min, max] = this.valueRange;
     const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
     const exceededLimits = this.limits.filter(({ value, direction }) => (direction > 0 ? max > value : min < value));
+    const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
     const formatRange = range => range.map(formatDateTime).join(" to ");
     return (
       `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
       `${values}, from ${formatRange(this.dataRange)}` +
       (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "") +
+      (partialCount ? `. Incomplete: ${pluralize(partialCount, "point")}` : "") +
       exceededLimits.map(({ text }) => `. ${text} at times`).join("")
     );
   }
@@ -186,14 +198,14 @@ export class TimeChart {
     return {
       ms: 1,
       series: [{}, ...series],
-      axes: createAxes(this.unit, this.details.levels),
+      axes: createAxes(this.unit, this.details.levels, hasBars ? () => this.details.barAxis : null),
       padding: [10, 26, 0, 0],
       legend: { show: false },
       scales: { x: { range: () => this.visibleRange() }, y: { range: findValueRange } },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: {
         drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
-        draw: [plot => drawLimits(plot, limits, haloColor)],
+        draw: [plot => this.drawPartialPoints(plot, haloColor), plot => drawLimits(plot, limits, haloColor)],
         setCursor: [plot => this.showReadout(plot)],
         setSelect: [plot => this.zoomToSelection(plot)],
       },
@@ -202,11 +214,26 @@ export class TimeChart {
 
   buildSeriesPaths(plot, index, ...indexRange) {
     if (this.isScatter) return null;
-    const { points, pointsAndGaps, isStepped } = this.visibleSeries[index - 1];
-    const { barEnds } = this.details;
-    if (barEnds) return buildBars(plot, points, barEnds, index - 1, this.visibleSeries.length);
+    const series = this.visibleSeries[index - 1];
+    const { isStepped, partialTimes } = series;
+    const pointsAndGaps = partialTimes.size ? selectPoints(series, false) : series.pointsAndGaps;
+    if (this.details.barEnds) return this.buildSeriesBars(plot, pointsAndGaps, index - 1);
     const isPlain = !isStepped && pointsAndGaps.every(point => point.length === 2 && !isGap(point));
     return isPlain ? buildPlainPaths(plot, index, ...indexRange) : buildPaths(plot, pointsAndGaps, isStepped);
+  }
+
+  buildSeriesBars(plot, pointsAndGaps, seriesIndex) {
+    const points = pointsAndGaps.filter(point => !isGap(point));
+    return buildBars(plot, points, this.details.barEnds, seriesIndex, this.visibleSeries.length);
+  }
+
+  drawPartialPoints(plot, backgroundColor) {
+    for (const [index, series] of this.visibleSeries.entries()) {
+      if (series.partialTimes.size === 0) continue;
+      const [points, color] = [selectPoints(series, true), resolveColor(series.color)];
+      if (this.details.barEnds) drawPartialBars(plot, this.buildSeriesBars(plot, points, index), color);
+      else drawPartialLine(plot, points, color, backgroundColor);
+    }
   }
 
   visibleRange() {
@@ -269,7 +296,7 @@ export class TimeChart {
     const maxEntries = Math.max(1, Math.min(MAX_READOUT_SERIES, Math.floor(plot.height / 18) - 2));
     const entries = candidates.filter(({ point }) => point[0] === nearest.point[0]).slice(0, maxEntries);
     this.readout.replaceChildren(
-      el("div", { class: "muted" }, formatDateTime(nearest.point[0])),
+      el("div", { class: "muted" }, nearest.describeTime(nearest.point[0])),
       ...entries
         .sort((a, b) => b.point[1] - a.point[1])
         .map(entry =>

@@ -1,6 +1,7 @@
 // The fields of the tile dialog that choose how a tile aggregates and draws a history.
 
-import { AGGREGATES, CALENDAR_INTERVALS, COMBINATIONS } from "../history/aggregates.js";
+import { AGGREGATES, COMBINATIONS, WHOLE_RANGE } from "../history/aggregates.js";
+import { CALENDAR_INTERVALS } from "../history/calendar_intervals.js";
 import { dropdown, field } from "../ui/controls.js";
 
 const AUTOMATIC = ["", "Automatic"];
@@ -17,7 +18,12 @@ export class AggregateFields {
     const intervals = CALENDAR_INTERVALS.map(({ duration, name }) => [duration, `Per ${name}`]);
     this.drawing = dropdown(DRAWINGS, view === "number" ? view : options.type);
     this.aggregate = dropdown([AUTOMATIC, ...AGGREGATES], history.aggregate);
-    this.every = dropdown([AUTOMATIC, ...intervals], history.every);
+    this.every = dropdown([AUTOMATIC, [WHOLE_RANGE, "Whole range"], ...intervals], history.every);
+    this.drawing.addEventListener("change", () => this.suggestInterval());
+    this.every.addEventListener("change", () => {
+      if (this.every.value === WHOLE_RANGE && this.drawing.value === "line") this.drawing.value = "bar";
+    });
+    if (!history.name) this.suggestInterval();
     const change = () => this.combine.value && onCombine();
     this.combine = dropdown([["", "Keep separate"], ...COMBINATIONS], history.combine, { on: { change } });
     this.drawingField = field("Draw as", this.drawing);
@@ -26,6 +32,12 @@ export class AggregateFields {
       field("Interval", this.every),
       field("Combine keys", this.combine),
     ];
+  }
+
+  /** Give a new number the whole range, and a new chart automatic intervals, unless the user has chosen a length. */
+  suggestInterval() {
+    if (["", WHOLE_RANGE].includes(this.every.value))
+      this.every.value = this.drawing.value === "number" ? WHOLE_RANGE : "";
   }
 
   /** Return the `history`, `view` and `options` of a tile, with only the members that these fields set. */

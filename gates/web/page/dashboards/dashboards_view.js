@@ -335,8 +335,11 @@ export class DashboardsView {
     const contents = this.grid?.tiles.map(({ content }) => content) ?? [];
     const states = contents.map(({ state }) => state);
     const warning = contents.find(({ results }) => results.state === "interrupted")?.results.warning;
+    const histories = contents.filter(({ history }) => history);
+    const isSilent = histories.length > 0 && histories.every(({ results }) => results.isSilent);
+    const liveBadge = isSilent ? ["No recent readings", "warning"] : ["Live", "success"];
     const [text, style] =
-      (warning && ["Reconnecting", "warning"]) || (states.includes("running") ? ["Loading…", ""] : ["Live", "success"]);
+      (warning && ["Reconnecting", "warning"]) || (states.includes("running") ? ["Loading…", ""] : liveBadge);
     this.stateBadge.hidden = text === "Live" && !states.includes("live");
     this.stateBadge.className = `query-status badge ${style}`;
     setText(this.stateBadge, text);

@@ -36,6 +36,12 @@ export class HistoryFields {
     this.setKeyQuery(selection?.keyQuery ?? "");
   }
 
+  /** Select a range, which need not be among the usual ones. */
+  setRange(range) {
+    this.range.replaceChildren(...dropdown(listRanges(range), range).children);
+    this.range.value = range;
+  }
+
   /** Show which keys the tile's key query selects in place of the checkboxes. */
   setKeyQuery(sparql) {
     this.keyQuery = sparql;
@@ -166,7 +172,7 @@ class KeyChoice {
     const { length } = this.readTerms();
     const defaultKeys = this.followsDashboard ? "as chosen on the dashboard" : "all";
     const checkedKeys = length ? `${formatNumber(length)} selected` : `${defaultKeys}, unless you select some`;
-    setText(this.count, `· ${this.isQueried ? "selected by the query below" : checkedKeys}`);
+    setText(this.count, `· ${this.isQueried ? "selected by the query" : checkedKeys}`);
   }
 
   filter(text) {

@@ -6,9 +6,9 @@
 // - `state`, `error` and `isEmpty`, which change before `onChange()` is called.
 // - `toCsv()`, `restart()` and `stop()`.
 
-import { isAggregating } from "../history/aggregates.js";
+import { WHOLE_RANGE, isAggregating } from "../history/aggregates.js";
 import { Aggregation } from "../history/aggregation.js";
-import { AggregationChart, TrendNumbers } from "../history/aggregation_display.js";
+import { AggregationChart, TotalBars, TrendNumbers } from "../history/aggregation_display.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
 import { plainValue, serializeTerm } from "../rdf/terms.js";
@@ -206,13 +206,16 @@ class PointsContent extends HistoryContent {
 class AggregationContent extends HistoryContent {
   constructor({ title, history, view, options }, onChange) {
     const isNumber = view === "number";
+    const chartClass = history.every === WHOLE_RANGE ? TotalBars : AggregationChart;
+    const displayClass = isNumber ? TrendNumbers : chartClass;
+    const intervalPixels = options.type === "bar" ? INTERVAL_PIXELS.bar : INTERVAL_PIXELS.line;
     const selection = {
-      ...(isNumber && { aggregate: "last" }),
       ...history,
-      intervalPixels: options.type === "bar" ? INTERVAL_PIXELS.bar : INTERVAL_PIXELS.line,
+      aggregate: history.aggregate ?? (isNumber ? "last" : null),
+      ...(displayClass === AggregationChart && { intervalPixels }),
     };
     const results = new HistoryResults(selection, Aggregation);
-    super(history, results, new (isNumber ? TrendNumbers : AggregationChart)(results, title, options), onChange);
+    super(history, results, new displayClass(results, title, options), onChange);
     this.keyQuery?.results.addEventListener("rows", () => results.noteModelChange());
   }
 
@@ -224,15 +227,15 @@ class AggregationContent extends HistoryContent {
     return { keys: Object.fromEntries(keys), keysSparql: sparql };
   }
 
-  /** Serialize the intervals in the visible period. */
+  /** Serialize the intervals in the visible period, or the totals if the whole range is one interval. */
   toCsv() {
     const { excerpt: aggregation, zoomRange, timeRange } = this.results;
     const { history, labelColumns, aggregate } = aggregation;
     const [start, end] = zoomRange ?? timeRange ?? [];
     const lines = aggregation
       .listSeries()
-      .flatMap(({ row, points }) =>
-        points
+      .flatMap(({ row, points, total }) =>
+        (aggregation.hasTotals ? [total].filter(Boolean) : points)
           .filter(point => point.end > start && point.time <= end)
           .map(({ time, value }) => [
             new Date(time).toISOString(),

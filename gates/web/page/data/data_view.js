@@ -1,4 +1,4 @@
-// The Data view: an overview of the dataset with search and import, or the page of the resource that the URL names.
+// The Data view: an overview of the dataset with search and import, or the page of a resource or a history.
 
 import { getText, sendQuery, sendUpdate } from "../api/broker.js";
 import { may } from "../api/session.js";
@@ -14,6 +14,8 @@ import { menuButton } from "../ui/menu.js";
 import { confirmRemovals } from "../update/removal_dialog.js";
 import { DatasetOverview } from "./dataset_overview.js";
 import { detectFileKind, importRdfFile } from "./file_import.js";
+import { HistoryList } from "./history_list.js";
+import { HistoryView } from "./history_view.js";
 import { LiveSample } from "./live_sample.js";
 import { ResourceSearch } from "./resource_search.js";
 import { ResourceView } from "./resource_view.js";
@@ -33,7 +35,7 @@ const FILE_OPTIONS = {
 /** Create the Data view. `fileHandlers` has a function for each kind of file that another view opens. */
 export const createDataView = fileHandlers => new DataBrowser(fileHandlers);
 
-/** View for Tabs that switches between the overview and the page of a resource. */
+/** View for Tabs that switches between the overview and the page of a resource or a history. */
 class DataBrowser {
   id = "data";
   title = "Data";
@@ -42,7 +44,8 @@ class DataBrowser {
   constructor(fileHandlers) {
     this.fileHandlers = fileHandlers;
     this.isEmpty = false;
-    this.resourceView = null;
+    this.detailView = null; // a ResourceView or a HistoryView
+    this.histories = new HistoryList();
     this.messages = el("div", { id: "import-status", class: "data-stack", role: "status" });
     this.tableImports = el("div", { class: "data-stack" });
     this.search = new ResourceSearch(() => this.updateVisibility());
@@ -72,6 +75,7 @@ class DataBrowser {
       this.search.element,
       this.sample.element,
       this.tableImports,
+      this.histories.element,
       this.overview.element,
       this.welcome,
     );
@@ -80,23 +84,34 @@ class DataBrowser {
   }
 
   onNavigate(parameters) {
-    const iri = parameters.get("thing");
-    if (iri === this.resourceView?.iri) return;
-    this.closeResource();
-    this.overviewPage.hidden = iri !== null;
-    if (iri === null) return void this.overview.startPolling();
-    this.overview.stopPolling();
-    this.search.clear();
-    this.resourceView = new ResourceView(iri, count => this.overview.subscribeToClass(iri, count));
-    this.element.append(this.resourceView.element);
+    const [iri, historyName] = [parameters.get("thing"), parameters.get("history")];
+    if (iri === this.detailView?.iri || historyName === this.detailView?.name) return;
+    this.closeDetail();
+    this.overviewPage.hidden = iri !== null || historyName !== null;
+    if (!this.overviewPage.hidden) {
+      this.overview.startPolling();
+      this.histories.poller.start();
+      return;
+    }
+    this.leaveOverview();
+    this.detailView =
+      iri === null
+        ? new HistoryView(historyName)
+        : new ResourceView(iri, count => this.overview.subscribeToClass(iri, count));
+    this.element.append(this.detailView.element);
     this.element.scrollIntoView();
-    this.resourceView.heading.focus();
+    this.detailView.heading.focus();
+  }
+
+  leaveOverview() {
+    this.overview.stopPolling();
+    this.histories.poller.stop();
+    this.search.clear();
   }
 
   onHide() {
-    this.overview.stopPolling();
-    this.closeResource();
-    this.search.clear();
+    this.leaveOverview();
+    this.closeDetail();
     for (const message of this.messages.querySelectorAll(".success, .error")) message.remove();
   }
 
@@ -120,9 +135,9 @@ class DataBrowser {
     this.handleDataChange();
   }
 
-  closeResource() {
-    this.resourceView?.destroy();
-    this.resourceView = null;
+  closeDetail() {
+    this.detailView?.destroy();
+    this.detailView = null;
   }
 
   /** Import or open a file. Each file has its own message, so that a later file does not hide an error. */

@@ -1,6 +1,4 @@
-// The aggregates, intervals and combinations that a tile can choose for a history.
-
-import { DAY_MS } from "./time_ranges.js";
+// The aggregates and combinations that a tile can choose for a history.
 
 /** The title of each aggregate that the broker computes. */
 export const AGGREGATES = new Map([
@@ -10,6 +8,8 @@ export const AGGREGATES = new Map([
   ["max", "Maximum"],
   ["sum", "Sum"],
   ["increase", "Increase"],
+  ["difference", "Difference"],
+  ["resets", "Number of resets"],
   ["count", "Number of points"],
   ["first", "First value"],
   ["last", "Last value"],
@@ -23,40 +23,19 @@ export const COMBINATIONS = new Map([
   ["max", "Maximum"],
 ]);
 
-const MAX_MONTH_DAYS = 31;
-const createClockInterval = (duration, name, seconds) => ({ duration, name, ms: seconds * 1000 });
-const createCalendarInterval = (duration, name, { days = 0, months = 0 }) => ({
-  duration,
-  name,
-  days,
-  months,
-  ms: (days + MAX_MONTH_DAYS * months) * DAY_MS,
-});
+/** The value of a tile's `every` that makes the whole time range one interval. */
+export const WHOLE_RANGE = "range";
+/** The aggregates for which a reading counts until the next one. */
+export const HELD_AGGREGATES = ["weighted_mean", "last"];
+/** The aggregates that compare a meter's successive readings. */
+export const METER_AGGREGATES = ["increase", "difference", "resets"];
+/** The aggregates that grow with the length of their interval. */
+export const ADDITIVE_AGGREGATES = ["sum", "count", ...METER_AGGREGATES];
 
-/** Intervals of the local clock and calendar, from the shortest. `ms` is approximate for a day or more. */
-export const CALENDAR_INTERVALS = [
-  createClockInterval("PT1S", "second", 1),
-  createClockInterval("PT5S", "5 seconds", 5),
-  createClockInterval("PT15S", "15 seconds", 15),
-  createClockInterval("PT1M", "minute", 60),
-  createClockInterval("PT5M", "5 minutes", 300),
-  createClockInterval("PT15M", "15 minutes", 900),
-  createClockInterval("PT1H", "hour", 3600),
-  createClockInterval("PT3H", "3 hours", 10_800),
-  createClockInterval("PT6H", "6 hours", 21_600),
-  createCalendarInterval("P1D", "day", { days: 1 }),
-  createCalendarInterval("P1W", "week", { days: 7 }),
-  createCalendarInterval("P1M", "month", { months: 1 }),
-  createCalendarInterval("P3M", "quarter", { months: 3 }),
-  createCalendarInterval("P1Y", "year", { months: 12 }),
-];
-
-/** Return the end of the interval that begins at `start`. */
-export function findIntervalEnd(start, { ms, days = 0, months = 0 }) {
-  const date = new Date(start);
-  const findMidnight = dayCount =>
-    new Date(date.getFullYear(), date.getMonth() + months, date.getDate() + dayCount).getTime();
-  return days || months ? findMidnight(days) : Math.min(start + ms, findMidnight(1));
+/** Return the combination that usually suits an aggregate. */
+export function suggestCombination(aggregate) {
+  if (ADDITIVE_AGGREGATES.includes(aggregate)) return "sum";
+  return COMBINATIONS.has(aggregate) ? aggregate : "mean";
 }
 
 /** Return whether a tile on a history draws aggregates of its own choice, and not the points with their ranges. */

@@ -4,16 +4,25 @@ import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
 import { formatNumber } from "../ui/format.js";
-import { AGGREGATES, CALENDAR_INTERVALS, findIntervalEnd } from "./aggregates.js";
-import { IntervalReader, deleteFrom } from "./interval_reader.js";
+import { AGGREGATES, HELD_AGGREGATES, METER_AGGREGATES, WHOLE_RANGE } from "./aggregates.js";
+import { CALENDAR_INTERVALS, findIntervalEnd } from "./calendar_intervals.js";
+import { markCoverage } from "./coverage.js";
+import { IntervalReader, MAX_REREAD_DELAY_MS, deleteFrom } from "./interval_reader.js";
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
-import { LOCAL_TIME_ZONE, parsePeriod } from "./time_ranges.js";
+import { Pacer } from "./pacer.js";
+import { Recency, summarizeRecency } from "./recency.js";
+import { LOCAL_TIME_ZONE, MINUTE_MS, parsePeriod } from "./time_ranges.js";
 
 const MAX_INTERVALS = 10_000;
 const MAX_GROWTH = 2; // a whole history that has grown by this factor is loaded again, with longer intervals
 const CLOCK_CHANGE_MS = 3_600_000; // by which a day can be longer than usual
-const HELD_AGGREGATES = ["weighted_mean", "last"]; // for which a reading counts until the next one
+const NUMBER_INTERVALS = 90; // at most, in the range of a number, whose meaning must not depend on its width
+const MIN_SPACING_SHARE = 0.9; // hourly readings that come a little late still get hourly intervals
+const METER_MAX_HOLD = "1ms"; // if a meter's last reading held, the unknown use after it would be 0
+const MIN_ROUNDED_SPAN_MS = 60 * MINUTE_MS;
 const BAD_REQUEST = 400;
+
+const toParameter = time => (Number.isFinite(time) ? new Date(time).toISOString() : null);
 
 /** Counterpart of an Excerpt for a tile that chooses its aggregate, interval or grouping. */
 export class Aggregation {
@@ -21,30 +30,45 @@ export class Aggregation {
    * Load the aggregates. Errors are thrown as in api/broker.js.
    *
    * @param selection As for an Excerpt, with a tile's optional `aggregate`, `every` and `combine`. `keysSparql` is the
-   *   query that selects and labels the series. Without `every`, an interval gets at least `intervalPixels`.
+   *   query that selects and labels the series. A chart sets `intervalPixels`, the least width of an automatic interval.
    * @param period As for an Excerpt.
    */
   static async load(selection, period, signal) {
     const history = findHistory(await fetchHistories(signal), selection.name);
     const aggregation = new Aggregation(history, selection, period);
-    await aggregation.loadRows(await aggregation.selectKeys(signal), period.bounds, signal);
+    await aggregation.load(signal);
     return aggregation;
   }
 
-  constructor(history, selection, { spanMs, pixels }) {
-    Object.assign(this, { history, selection, spanMs });
+  constructor(history, selection, { bounds, spanMs, pixels }) {
+    Object.assign(this, { history, selection, bounds, spanMs });
     // Keys report at different times, so a combination of plain means would lack those that were silent.
     this.aggregate = selection.aggregate ?? (history.time && !selection.combine ? "mean" : "weighted_mean");
-    this.isFilled = !history.time || HELD_AGGREGATES.includes(this.aggregate);
-    this.maxCount = pixels / selection.intervalPixels;
-    this.interval = this.chooseInterval();
+    this.isMeter = METER_AGGREGATES.includes(this.aggregate);
+    this.isFilled = !history.time || this.isMeter || HELD_AGGREGATES.includes(this.aggregate);
+    // The last value of a whole range would include keys that were removed long before its end.
+    this.hasTotals = selection.every === WHOLE_RANGE && this.aggregate !== "last";
+    this.maxCount = selection.intervalPixels ? pixels / selection.intervalPixels : NUMBER_INTERVALS;
+    this.fixedPeriod = parsePeriod(selection.range);
+    this.limits = this.fixedPeriod ?? [-Infinity, Infinity];
+    this.pacer = new Pacer();
+    this.totalsById = new Map(); // the aggregate of the whole range, for each series
     this.seriesById = new Map(); // each is { id, row, pointsByTime }, where `row` has the `labelColumns`
     this.hasMoreKeys = false;
   }
 
-  /** The aggregate and the interval in words, such as "Sum per day". */
-  get description() {
-    return `${AGGREGATES.get(this.aggregate)} per ${this.interval.name}`;
+  get title() {
+    return AGGREGATES.get(this.aggregate);
+  }
+
+  /** The result of `summarizeRecency` for all keys. */
+  get silence() {
+    return summarizeRecency(this.recency.keys);
+  }
+
+  /** The time of the last reading if all keys are silent, or else null. */
+  get silentSince() {
+    return this.silence.silentSince;
   }
 
   get missingPeriods() {
@@ -53,16 +77,23 @@ export class Aggregation {
 
   /** Whether a whole history has become too long for the interval that was chosen for it. */
   get isOutgrown() {
-    const isAutomatic = this.spanMs === Infinity && !this.selection.every;
+    const isAutomatic = this.spanMs === Infinity && this.selection.every !== this.interval.duration;
     return isAutomatic && this.countIntervals() > MAX_GROWTH * Math.max(this.maxCount, this.initialCount);
   }
 
-  /** Return { id, row, points } for each series, with the points as { time, end, value } in rising time. */
+  /**
+   * Return { id, row, points, total, silence } for each series, where `silence` is a result of `summarizeRecency`.
+   *
+   * The points are results of `markCoverage`, in rising time. With `hasTotals`, `total` is one for the whole range.
+   */
   listSeries() {
-    return [...this.seriesById.values()].map(({ pointsByTime, ...series }) => ({
-      ...series,
-      points: [...pointsByTime.values()].sort((a, b) => a.time - b.time),
-    }));
+    const keysById = Map.groupBy(this.recency.keys, ({ row }) => rowKey(row, this.labelColumns));
+    return [...this.seriesById.values()].map(({ id, row, pointsByTime }) => {
+      const keys = keysById.get(id) ?? [];
+      const points = [...pointsByTime.values()].sort((a, b) => a.time - b.time);
+      const [total] = this.totalsById.has(id) ? markCoverage([this.totalsById.get(id)], keys, this) : [];
+      return { id, row, silence: summarizeRecency(keys), total, points: markCoverage(points, keys, this) };
+    });
   }
 
   /** Return the [start, end] that the intervals cover, or null if there are none. */
@@ -72,22 +103,61 @@ export class Aggregation {
     return times.length ? [first, Math.max(last, Math.min(Date.now(), findIntervalEnd(last, this.interval)))] : null;
   }
 
-  /** Fetch the intervals that have changed, and return whether there are any. */
+  /** Return the part of a period that was loaded. After the user zooms out, the rest has too many of these intervals. */
+  clipToLoaded([start, end]) {
+    return [Math.max(start, this.bounds[0]), Math.min(end, this.bounds[1])];
+  }
+
+  /** Fetch what has changed, and return whether there is anything. */
   async update(signal) {
     const change = await this.reader.update(signal);
-    if (!change) return false;
-    for (const { pointsByTime } of this.seriesById.values()) deleteFrom(pointsByTime, change.start);
-    this.addRows(change.rows);
-    return true;
+    if (change) {
+      for (const { pointsByTime } of this.seriesById.values()) deleteFrom(pointsByTime, change.start);
+      this.addRows(change.rows);
+      this.hasOldSummaries = true;
+    }
+    return (await this.pacer.run(() => this.updateSummaries(signal))) || Boolean(change);
+  }
+
+  /** Fetch the totals and the times of the last readings, if they may have changed. Return whether either may have. */
+  async updateSummaries(signal) {
+    const { hasOldSummaries, recency } = this;
+    const isSliding = !this.fixedPeriod && this.spanMs !== Infinity;
+    const hasMoved = isSliding && Math.abs(Date.now() - this.totalsReadAt) >= MAX_REREAD_DELAY_MS;
+    const needsTotals = this.hasTotals && (hasOldSummaries || hasMoved);
+    const needsCheck = recency.isDue || (hasOldSummaries && (this.isMeter || this.silence.silentCount > 0));
+    if (needsCheck) await recency.check(signal);
+    if (needsTotals) await this.loadTotals(signal);
+    this.hasOldSummaries = false;
+    return needsTotals || needsCheck;
+  }
+
+  async load(signal) {
+    const { history, selection, aggregate, isFilled } = this;
+    const keyParameters = await this.selectKeys(signal);
+    this.parameters = {
+      ...keyParameters,
+      aggregates: aggregate,
+      fill: isFilled ? "previous" : null,
+      max_hold: this.isMeter && history.time ? METER_MAX_HOLD : null,
+      combine: selection.combine,
+    };
+    this.recency = new Recency(history, keyParameters, this.limits[1], this.isMeter);
+    await this.recency.load(signal);
+    this.interval = this.chooseInterval();
+    await this.loadRows(this.bounds, signal);
+    if (this.hasTotals) await this.loadTotals(signal);
   }
 
   chooseInterval() {
-    const { first, last } = this.history;
-    const end = this.isFilled || !last ? Date.now() : Date.parse(last);
+    const { first, last, time } = this.history;
+    const isHeld = !time || HELD_AGGREGATES.includes(this.aggregate);
+    const end = isHeld || !last ? Date.now() : Date.parse(last);
     const spanMs = this.spanMs === Infinity ? end - Date.parse(first) || 0 : this.spanMs;
     const interval = CALENDAR_INTERVALS.find(({ duration }) => duration === this.selection.every);
-    if (!interval)
-      return CALENDAR_INTERVALS.find(({ ms }) => spanMs / ms <= this.maxCount) ?? CALENDAR_INTERVALS.at(-1);
+    // A value that holds is known between its readings too. Other aggregates need a reading in each interval.
+    const minMs = Math.max(spanMs / this.maxCount, isHeld ? 0 : MIN_SPACING_SHARE * this.recency.spacingMs);
+    if (!interval) return CALENDAR_INTERVALS.find(({ ms }) => ms >= minMs) ?? CALENDAR_INTERVALS.at(-1);
     if (spanMs / interval.ms <= MAX_INTERVALS) return interval;
     const message =
       `A tile draws at most ${formatNumber(MAX_INTERVALS)} intervals. ` +
@@ -105,18 +175,15 @@ export class Aggregation {
     return { ...parameters, ...(hasMore && nameKeys(history, rows)) };
   }
 
-  async loadRows(keyParameters, [start, end], signal) {
-    const { history, selection, aggregate, interval } = this;
+  async loadRows([start, end], signal) {
+    const { history, interval } = this;
     // The intervals at the edges are loaded whole, except where a fixed period cuts them.
-    const [earliest, latest] = parsePeriod(selection.range) ?? [-Infinity, Infinity];
+    const [earliest, latest] = this.limits;
     const marginMs = interval.ms + (interval.days || interval.months ? CLOCK_CHANGE_MS : 0);
-    const [from, to] = [Math.max(earliest, start - marginMs), Math.min(latest, end + marginMs)].map(time =>
-      Number.isFinite(time) ? new Date(time).toISOString() : null,
-    );
+    const [from, to] = [Math.max(earliest, start - marginMs), Math.min(latest, end + marginMs)].map(toParameter);
     const load = timezone => {
       const intervals = { from, to, every: interval.duration, align: "calendar", timezone };
-      const values = { aggregates: aggregate, fill: this.isFilled ? "previous" : null, combine: selection.combine };
-      this.reader = new IntervalReader(history.name, { ...keyParameters, ...intervals, ...values }, interval.ms);
+      this.reader = new IntervalReader(history.name, { ...this.parameters, ...intervals }, interval.ms);
       return this.reader.load(signal);
     };
     const { variables, rows } = await load(LOCAL_TIME_ZONE).catch(error => {
@@ -128,15 +195,34 @@ export class Aggregation {
     this.initialCount = this.countIntervals();
   }
 
+  /** Load the aggregate of the whole range. The intervals do not give it, because they reach beyond the range. */
+  async loadTotals(signal) {
+    const now = Date.now();
+    // The total begins at the minute that its tile names, so that two screens agree.
+    const roundingMs = this.spanMs >= MIN_ROUNDED_SPAN_MS ? now % MINUTE_MS : 0;
+    const [time, end] = this.fixedPeriod ?? [now - roundingMs - this.spanMs, now];
+    // The browser's clock can be behind the time of the latest reading.
+    const [from, to] = [time, this.bounds[1]].map(toParameter);
+    const { rows } = await fetchHistoryRows(this.history.name, { ...this.parameters, from, to }, signal);
+    const readTotal = row => ({ time: parseTime(row.time.value), end, ...this.readValue(row) });
+    this.totalsById = new Map(rows.map(row => [rowKey(row, this.labelColumns), readTotal(row)]));
+    this.totalsReadAt = now;
+  }
+
+  readValue(row) {
+    return { value: termToNumber(row[this.aggregate]), keyCount: termToNumber(row.series) ?? 1 };
+  }
+
   addRows(rows) {
     for (const row of rows) {
+      if (this.isMeter && !row[this.aggregate]) continue; // the interval begins with the last reading
       const id = rowKey(row, this.labelColumns);
       if (!this.seriesById.has(id)) {
         if (this.seriesById.size === MAX_KEYS) this.hasMoreKeys = true;
         else this.seriesById.set(id, { id, row, pointsByTime: new Map() });
       }
       const time = parseTime(row.time.value);
-      const point = { time, end: findIntervalEnd(time, this.interval), value: termToNumber(row[this.aggregate]) };
+      const point = { time, end: findIntervalEnd(time, this.interval), ...this.readValue(row) };
       this.seriesById.get(id)?.pointsByTime.set(time, point);
     }
   }

@@ -1,5 +1,6 @@
-// The views of a history's aggregates: a chart of lines or bars, and numbers with trend lines.
+// The views of a history's aggregates: a chart of lines or bars, numbers with trend lines, and bars of totals.
 
+import { BarChart } from "../charts/bar_chart.js";
 import { DrawingView } from "../charts/drawing_view.js";
 import { NO_VALUE, renderFigures } from "../charts/number_view.js";
 import { patchChildren } from "../charts/patch.js";
@@ -8,10 +9,14 @@ import { TimeChart } from "../charts/time_chart.js";
 import { renderTrendLine } from "../charts/trend_line.js";
 import { ValueFormat } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
-import { el, setText } from "../ui/dom.js";
-import { COMBINATIONS } from "./aggregates.js";
+import { el, pluralize, setText } from "../ui/dom.js";
+import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
+import { ADDITIVE_AGGREGATES, COMBINATIONS } from "./aggregates.js";
+import { describeSpan, labelInterval, listIntervals } from "./calendar_intervals.js";
+import { coversInterval, describeCoverage } from "./coverage.js";
 import { describeMissingPeriods } from "./history_display.js";
 import { findPauses } from "./history_model.js";
+import { describeLastReading } from "./recency.js";
 
 const EMPTY_TEXT = "No values in this period.";
 const MAX_ROW_DELAY_MS = 60_000; // by which the present interval may arrive late, or the clocks may differ
@@ -40,14 +45,17 @@ class AggregationDisplay extends DrawingView {
     const [start, end] = zoomRange ?? timeRange ?? [-Infinity, Infinity];
     const allSeries = aggregation.listSeries();
     const names = nameSeries(allSeries, aggregation, this.textOf);
-    const series = allSeries.map(({ id, points }, index) => ({
-      id,
+    const series = allSeries.map(({ points, ...details }, index) => ({
+      ...details,
       ...names[index],
       points: points.filter(point => point.end > start && point.time <= end),
     }));
     const missingPeriods = aggregation.missingPeriods.filter(period => period[0] < end && period[1] > start);
     this.drawSeries(series, aggregation, missingPeriods);
+    const { silence } = aggregation;
+    this.element.classList.toggle("silent", silence.silentSince !== null);
     this.showNotes(
+      describeSilence(silence, this.history.isPast),
       describeMissingPeriods(missingPeriods),
       aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
     );
@@ -69,27 +77,48 @@ export class AggregationChart extends AggregationDisplay {
       this.redraw();
     };
     this.hasBars = options.type === "bar";
-    this.chart = new TimeChart(label, { isCompact: true, startAtZero: this.hasBars, unit, limits, onZoom });
+    this.chart = new TimeChart(label, { isCompact: true, unit, limits, onZoom });
     this.caption = el("p", { class: "history-caption" });
     this.body.append(this.caption, this.chart.element);
   }
 
-  drawSeries(series, aggregation, shadedPeriods) {
+  drawSeries(series, aggregation, missingPeriods) {
     const { timeRange, zoomRange } = this.history;
+    const { interval, isFilled, silentSince, title } = aggregation;
     const intervals = series.flatMap(({ points }) => points);
-    const barEnds = this.hasBars ? new Map(intervals.map(({ time, end }) => [time, end])) : null;
+    const endsByTime = new Map(intervals.map(({ time, end }) => [time, end]));
     // The axis has room for the whole of each bar, and for the point of an interval that began before the range.
-    const times = [...(timeRange ?? []), ...intervals.map(({ time }) => time), ...(barEnds?.values() ?? [])];
+    const axisRange =
+      timeRange && findExtent([...timeRange, ...endsByTime.keys(), ...(this.hasBars ? endsByTime.values() : [])]);
     const loneName = series.length === 1 && series[0].name; // one series has no legend
-    setText(this.caption, [loneName, describeAggregation(aggregation)].filter(Boolean).join(" · "));
+    const partialHint =
+      intervals.some(({ isPartial }) => isPartial) && (this.hasBars ? "pale:\u00a0incomplete" : "○\u00a0incomplete");
+    const description = describeAggregation(`${title} per ${interval.name}`, aggregation);
+    setText(this.caption, [loneName, description, partialHint].filter(Boolean).join(" · "));
     this.chart.zoomRange = zoomRange;
+    this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
       series.map(({ id, name, points }) => ({
         id,
         name: name || this.label,
-        points: toLine(points, aggregation.isFilled),
+        points: toLine(points, isFilled),
+        partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
+        describeTime: time => describeCoverage(points.find(point => point.time === time)),
       })),
-      { timeRange: timeRange && findExtent(times), shadedPeriods, barEnds, emptyText: EMPTY_TEXT },
+      {
+        timeRange: axisRange,
+        shadedPeriods: silentSince === null ? missingPeriods : [...missingPeriods, [silentSince, Date.now()]],
+        emptyText: EMPTY_TEXT,
+        ...(this.hasBars && {
+          barEnds: endsByTime,
+          barAxis: {
+            intervals: intervals.length
+              ? listIntervals(aggregation.clipToLoaded(zoomRange ?? axisRange), interval)
+              : [],
+            label: start => labelInterval(start, interval),
+          },
+        }),
+      },
     );
   }
 
@@ -99,7 +128,7 @@ export class AggregationChart extends AggregationDisplay {
   }
 }
 
-/** The number of the last interval for each series, with a small line of all intervals. */
+/** The number of the whole range or of the last interval for each series, with a small line of all intervals. */
 export class TrendNumbers extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
@@ -108,25 +137,70 @@ export class TrendNumbers extends AggregationDisplay {
 
   drawSeries(series, aggregation) {
     const { format, history } = this;
-    const caption = aggregation.aggregate === "last" ? "" : aggregation.description;
-    const figures = series.map(({ name, iri, points }) => {
-      // Filled intervals end before the range does only if the value was removed.
-      const presentTime = Math.min(Date.now(), history.timeRange?.[1]);
-      const isRemoved = aggregation.isFilled && points.at(-1)?.end < presentTime - MAX_ROW_DELAY_MS;
-      const number = isRemoved ? null : (points.at(-1)?.value ?? null);
+    const isPresentValue = aggregation.aggregate === "last";
+    const finalPoints = series.map(item => findFinalPoint(item, aggregation, history.timeRange));
+    const spans = finalPoints.map(point => (point && !isPresentValue ? describeSpan(point.span) : ""));
+    const sharedSpan = new Set(spans).size === 1 && spans[0];
+    const title = isPresentValue ? "" : aggregation.title;
+    const isAlone = series.length === 1;
+    const figures = series.map(({ name, iri, points, silence: { silentSince } }, index) => {
+      const number = finalPoints[index]?.value ?? null;
+      const isOld = silentSince !== null;
+      // The unfinished sum of an interval would look like a collapse.
+      const trendPoints = ADDITIVE_AGGREGATES.includes(aggregation.aggregate) ? points.filter(coversInterval) : points;
+      const ownDetail = isOld ? formatAge(silentSince) : !sharedSpan && spans[index];
       return {
-        ...(series.length > 1 ? { name, iri } : { name: caption }),
+        ...(isAlone ? { name: title, detail: sharedSpan } : { name, iri, detail: ownDetail }),
+        isOld,
         text: number === null ? NO_VALUE : format.formatNumber(number),
         unit: number === null ? "" : format.unit,
         limit: format.findExceededLimit(number),
-        trend: renderTrendLine(toLine(points, aggregation.isFilled), history.timeRange, format),
+        trend: renderTrendLine(toLine(trendPoints, aggregation.isFilled), history.timeRange, format),
       };
     });
+    const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
     patchChildren(this.body, [
-      ...(series.length > 1 && caption ? [el("p", { class: "history-caption" }, caption)] : []),
+      ...(caption ? [el("p", { class: "history-caption" }, caption)] : []),
       renderFigures(figures, format.limits.length > 0, EMPTY_TEXT),
     ]);
   }
+}
+
+/** One bar for each series, with the aggregate of the whole range. */
+export class TotalBars extends AggregationDisplay {
+  constructor(history, label, options) {
+    super(history, label, options);
+    this.enableScrolling();
+    this.chart = new BarChart(label, { isCompact: true, format: this.format });
+    this.caption = el("p", { class: "history-caption" });
+    this.body.append(this.caption, this.chart.element);
+  }
+
+  drawSeries(series, aggregation) {
+    const bars = series
+      .map(item => ({ name: item.name || this.label, ...findFinalPoint(item, aggregation, this.history.timeRange) }))
+      .filter(({ value }) => Number.isFinite(value));
+    const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : EMPTY_TEXT;
+    setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
+    this.chart.show(bars);
+  }
+}
+
+/** Return the point that stands for a series as one number, or undefined. */
+function findFinalPoint({ points, total }, { hasTotals, history }, timeRange) {
+  if (hasTotals) return total;
+  // Without a time column, the intervals end before the range does only if the value was removed.
+  const isRemoved = !history.time && points.at(-1)?.end < Math.min(Date.now(), timeRange?.[1]) - MAX_ROW_DELAY_MS;
+  return isRemoved ? undefined : points.at(-1);
+}
+
+function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
+  if (silentSince !== null)
+    return isPast
+      ? `This period has no reading after ${formatDateTime(silentSince)}.`
+      : describeLastReading(silentSince);
+  const subject = isPast ? "No reading at the end of this period" : "No recent reading";
+  return silentCount > 0 && `${subject} from ${formatNumber(silentCount)} of ${pluralize(keyCount, "key")}.`;
 }
 
 /** Return { name, iri } for each series. The name is empty if all keys are combined into one series. */
@@ -137,7 +211,7 @@ function nameSeries(series, { labelColumns }, textOf) {
 }
 
 /** Return a caption such as "Mean per hour, sum for each area". */
-function describeAggregation({ description, labelColumns, selection: { combine } }) {
+function describeAggregation(description, { labelColumns, selection: { combine } }) {
   if (!combine) return description;
   const scope = labelColumns.length ? `for each ${labelColumns.join(" and ")}` : "of all series";
   return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;

@@ -15,6 +15,7 @@ import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
 import { IntervalReader, deleteFrom } from "./interval_reader.js";
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
+import { findSilenceLimit, findUsualSpacing } from "./recency.js";
 import { DAY_MS, LOCAL_TIME_ZONE, chooseInterval } from "./time_ranges.js";
 
 const STATE_AGGREGATES = { aggregates: "count,min,max,weighted_mean", fill: "previous" };
@@ -58,6 +59,17 @@ export class Excerpt {
   /** Whether the excerpt has become too large for its chart. */
   get isOutgrown() {
     return this.measureLongestSeries() > MAX_GROWTH * Math.max(this.pixels, this.initialLength);
+  }
+
+  /** The time of the last reading if all keys are silent at the end of the period, or else null. See recency.js. */
+  get silentSince() {
+    const { history, latestTime, interval, parameters } = this;
+    if (!history.time || !Number.isFinite(latestTime)) return null;
+    const spacings = this.listSeries().map(({ points }) => findUsualSpacing(points.map(({ time }) => time)) ?? 0);
+    const present = Math.min(Date.now(), parameters.to ? Date.parse(parameters.to) : Infinity);
+    // Of a new reading in an aggregate, only the start of its interval is known.
+    const limitMs = findSilenceLimit(history, Math.max(0, ...spacings)) + (interval?.ms ?? 0);
+    return present - latestTime > limitMs ? latestTime : null;
   }
 
   get allSeries() {

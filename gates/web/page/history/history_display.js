@@ -9,6 +9,7 @@ import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
 import { planHistory } from "./history_model.js";
+import { describeLastReading } from "./recency.js";
 
 const MAX_TABLE_ROWS = 100;
 const MAX_DESCRIBED_PERIODS = 2;
@@ -71,12 +72,14 @@ export class HistoryDisplay extends DrawingView {
     const overlaps = ([start, end]) => start < period[1] && end > period[0];
     // The axis of a whole history starts at its first point, so it may not show a missing period.
     const missingPeriods = excerpt.missingPeriods.filter(missing => excerpt.spanMs === Infinity || overlaps(missing));
-    const { omittedPeriod, interval } = excerpt;
+    const { omittedPeriod, interval, silentSince } = excerpt;
     const isCut = omittedPeriod !== null && overlaps(omittedPeriod);
     this.showTable(Boolean(plan.isTable));
     if (plan.isTable) this.drawTable(series);
     else this.drawChart(series, plan.levels, isCut ? [...missingPeriods, omittedPeriod] : missingPeriods);
+    this.element.classList.toggle("silent", silentSince !== null);
     this.showNotes(
+      silentSince !== null && describeLastReading(silentSince),
       describeMissingPeriods(missingPeriods),
       excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
       describeOmittedTerms(excerpt),

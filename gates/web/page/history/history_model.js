@@ -1,9 +1,11 @@
 // Derives a drawing from an excerpt of a history. Nothing here depends on the page.
 
 import { countValues } from "./excerpt.js";
+import { findSilenceLimit } from "./recency.js";
 
 const MAX_LEVELS = 8;
 const MAX_SPACING_FACTOR = 3; // aggregates that are this many times further apart than usual are not joined
+const NEARBY_SPACINGS = 4; // on each side of a pause
 const BOOLEAN_LEVELS = ["false", "true"];
 const LOW_LEVELS = ["off", "ok", "normal", "low", "medium"]; // from the bottom; others follow alphabetically
 
@@ -32,8 +34,11 @@ export function planHistory(excerpt, period, textOf) {
   const values = allSeries.flatMap(({ points }) => points).filter(({ count }) => count > 0);
   const convertSeries = (series, convertPoint) => {
     const points = series.points.map(convertPoint);
+    // A state usually holds until the next one, however irregular the changes are.
+    const canPause = !series.isStepped || history.max_hold_s;
+    const pauseTimes = series.isAggregated ? findPauses(points) : canPause ? findSilences(points, history) : [];
     // The broker does not know how long a value held in a period that it lacks.
-    const gapTimes = [...missingPeriods.map(([start]) => start), ...(series.isAggregated ? findPauses(points) : [])];
+    const gapTimes = [...missingPeriods.map(([start]) => start), ...pauseTimes];
     // A fixed period can reach into the future, of which the last value says nothing.
     if (series.isStepped && period[1] > Date.now()) gapTimes.push(Math.max(Date.now(), points.at(-1)?.[0] ?? 0));
     return { ...series, points: [...points, ...gapTimes.map(time => [time, null])] };
@@ -76,6 +81,19 @@ export function findPauses(points) {
   return spacings.flatMap((spacing, index) =>
     spacing > MAX_SPACING_FACTOR * usualSpacing ? [points[index][0] + spacing / 2] : [],
   );
+}
+
+/** Return each time at which a key fell silent. Only nearby readings count, because a key can change its rate. */
+function findSilences(points, history) {
+  const spacings = points.map(([time], index) => (points[index + 1]?.[0] ?? Date.now()) - time);
+  return spacings.flatMap((spacing, index) => {
+    const nearbySpacings = [
+      ...spacings.slice(Math.max(0, index - NEARBY_SPACINGS), index),
+      ...spacings.slice(index + 1, Math.min(index + 1 + NEARBY_SPACINGS, spacings.length - 1)),
+    ];
+    const limitMs = findSilenceLimit(history, Math.max(0, ...nearbySpacings) || spacing);
+    return spacing > limitMs ? [points[index][0] + limitMs] : [];
+  });
 }
 
 function sortLevels(texts) {

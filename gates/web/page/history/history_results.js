@@ -5,6 +5,7 @@
 
 import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
+import { formatAge } from "../ui/format.js";
 import { Poller } from "../ui/poller.js";
 import { Excerpt } from "./excerpt.js";
 import { measureRange, parsePeriod } from "./time_ranges.js";
@@ -24,7 +25,7 @@ const GATEWAY_TIMEOUT = 504;
  * Model of some keys of a history in a time range. It dispatches these events:
  *
  * - "points": `excerpt` or `timeRange` has changed.
- * - "state": `state` or `problem` has changed.
+ * - "state": `state`, `problem` or `isSilent` has changed.
  */
 export class HistoryResults extends EventTarget {
   /**
@@ -41,6 +42,7 @@ export class HistoryResults extends EventTarget {
     this.excerpt = null;
     this.timeRange = null; // the [start, end] of the time axis without zoom, or null for an empty history
     this.isLive = false;
+    this.isSilent = false; // whether the range reaches the present, and no key has a recent reading
     this.needsLoad = true;
     this.error = "";
     this.errorStatus = null; // the HTTP status of `error`
@@ -52,6 +54,11 @@ export class HistoryResults extends EventTarget {
 
   get problem() {
     return this.error || this.warning;
+  }
+
+  /** Whether the range is a fixed period that has ended. */
+  get isPast() {
+    return parsePeriod(this.selection.range)?.[1] < Date.now();
   }
 
   /** One of "running", "live", "interrupted", "stopped" and "failed". */
@@ -105,16 +112,26 @@ export class HistoryResults extends EventTarget {
 
   async refresh(signal) {
     if (performance.now() < this.retryAt) return;
-    const previousState = this.state;
+    const { state: previousState, isSilent: wasSilent } = this;
     try {
       const hasChanged = await this.fetchPoints(signal);
       Object.assign(this, { warning: "", failures: 0 });
-      if (this.moveTimeRange(hasChanged)) this.emit("points");
+      const hasAged = this.updateSilence();
+      if (this.moveTimeRange(hasChanged) || hasAged) this.emit("points");
     } catch (error) {
       if (signal.aborted) return;
       this.handleFailure(error);
     }
-    if (this.state !== previousState) this.emit("state");
+    if (this.state !== previousState || this.isSilent !== wasSilent) this.emit("state");
+  }
+
+  /** Update `isSilent`, and return whether the age that a view shows for the last reading has changed. */
+  updateSilence() {
+    const { silentSince } = this.excerpt;
+    const previousAge = this.ageText;
+    this.isSilent = !this.isPast && silentSince !== null;
+    this.ageText = silentSince === null ? "" : formatAge(silentSince);
+    return this.ageText !== previousAge;
   }
 
   /** Update the excerpt, or replace it if that is necessary. Return whether anything has changed. */

@@ -2,13 +2,14 @@
 //
 // A cursor cannot continue rows that depend on earlier points or on the clock, such as a weighted mean. So the reader
 // uses the cursor only to ask which intervals have gained a point, and then reads again from the oldest of those.
+// A meter's reading also changes earlier intervals, as it can end a gap or a dropout of any length. So the aggregates
+// of meters are read again whole.
 
 import { fetchHistoryRows, parseTime } from "../api/histories.js";
+import { METER_AGGREGATES } from "./aggregates.js";
+import { Pacer } from "./pacer.js";
 
-const MAX_REREAD_DELAY_MS = 15_000; // with `fill`, the present interval changes even if no point arrives
-// An update is followed by a pause in proportion to its duration, so that a tile cannot occupy the broker.
-const PAUSE_FACTOR = 5;
-const MAX_PAUSE_MS = 30_000;
+export const MAX_REREAD_DELAY_MS = 15_000; // with `fill`, the present interval changes even if no point arrives
 
 /** Reader of the rows of one request, and of their later changes. */
 export class IntervalReader {
@@ -16,7 +17,7 @@ export class IntervalReader {
   constructor(name, parameters, intervalMs) {
     Object.assign(this, { name, parameters });
     this.rereadDelayMs = Math.min(intervalMs, MAX_REREAD_DELAY_MS);
-    this.pausedUntil = 0;
+    this.pacer = new Pacer();
   }
 
   /** Read all rows. Return the result of `fetchHistoryRows`. */
@@ -28,21 +29,25 @@ export class IntervalReader {
   }
 
   /** Return null if nothing has changed, or else the `rows` that replace all rows from the time `start` on. */
-  async update(signal) {
-    const startedAt = performance.now();
-    if (startedAt < this.pausedUntil) return null;
-    const { fill, combine, ...selection } = this.parameters;
+  update(signal) {
+    return this.pacer.run(() => this.readChange(signal));
+  }
+
+  async readChange(signal) {
+    const { fill, combine, max_hold, ...selection } = this.parameters;
+    const isMeter = METER_AGGREGATES.includes(selection.aggregates);
     // A point before the range can change the value with which the range begins.
-    const probe = { ...selection, from: null, aggregates: "count", after: this.cursor };
+    const probe = { ...selection, from: null, ...(isMeter && { to: null }), aggregates: "count", after: this.cursor };
     const { rows: changedRows, cursor } = await fetchHistoryRows(this.name, probe, signal);
     const isOpen = Boolean(fill) && !(Date.parse(selection.to) < this.readAt - MAX_REREAD_DELAY_MS);
     const isDue = isOpen && Math.abs(Date.now() - this.readAt) >= this.rereadDelayMs;
     let change = null;
     if (changedRows.length > 0 || isDue) {
-      const start = changedRows.reduce(
+      const oldestStart = changedRows.reduce(
         (oldestTime, { time }) => Math.min(oldestTime, parseTime(time.value)),
         fill ? this.lastIntervalTime : Infinity,
       );
+      const start = isMeter && changedRows.length > 0 ? -Infinity : oldestStart;
       const { rows, missingPeriods } = await this.read(start, signal);
       const earlierPeriods = this.missingPeriods.filter(([, end]) => end <= start);
       this.missingPeriods = [
@@ -51,7 +56,6 @@ export class IntervalReader {
       change = { start, rows };
     }
     this.cursor = cursor; // only now, so that a failed read is repeated
-    this.pausedUntil = startedAt + Math.min(PAUSE_FACTOR * (performance.now() - startedAt), MAX_PAUSE_MS);
     return change;
   }
 

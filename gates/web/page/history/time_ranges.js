@@ -6,7 +6,7 @@
 import { pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
 
-const [SECOND_MS, MINUTE_MS, HOUR_MS] = [1000, 60_000, 3_600_000];
+export const [SECOND_MS, MINUTE_MS, HOUR_MS] = [1000, 60_000, 3_600_000];
 export const DAY_MS = 24 * HOUR_MS;
 export const LOCAL_TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 export const ALL_TIME = "all";
