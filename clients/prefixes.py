@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
+from triplewire.jsap.prologue import prefixes_declared_at_start, used_prefixes
 
 _UNQUOTED_LITERAL_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
@@ -22,6 +23,11 @@ _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 def escape_control_characters(text: str) -> str:
     """Replace the control characters in a text with SPARQL's code point escapes."""
     return _CONTROL_CHARACTER_PATTERN.sub(lambda match: f"\\u{ord(match.group()):04X}", text)
+
+
+def needs_broker_prefixes(query: str) -> bool:
+    """Return whether a query uses a prefix that is neither declared nor a standard one."""
+    return bool(used_prefixes(query).keys() - prefixes_declared_at_start(query) - STANDARD_PREFIXES.keys())
 
 
 class TermFormatter:

@@ -27,6 +27,7 @@ from triplewire.clients.protocol.histories import (
 )
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.clients.protocol.prefixes import fetch_prefixes
 from triplewire.clients.protocol.retried_updates import RetriedUpdateFlows
 from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
@@ -165,6 +166,13 @@ class SparqlClient(Closing):
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+
+    def prefixes(self) -> dict[str, str] | None:
+        """Return the namespace of each prefix that needs no declaration, or None if the server does not say.
+
+        Raises like `query`.
+        """
+        return self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
 
     def histories(self) -> list[History]:
         """Return the histories that the broker records and the client may read. Raises like `query`."""
@@ -316,6 +324,10 @@ class AsyncSparqlClient(AsyncClosing):
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
         await self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+
+    async def prefixes(self) -> dict[str, str] | None:
+        """Return the prefixes that need no declaration. See `SparqlClient.prefixes`."""
+        return await self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
 
     async def histories(self) -> list[History]:
         """Return the histories that the broker records and the client may read."""

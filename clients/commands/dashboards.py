@@ -16,6 +16,7 @@ from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH
 from triplewire.clients.dashboards.check import CheckResult, Dashboard
 from triplewire.clients.dashboards.files import MAX_BYTES, TOO_LARGE, check_file, format_file
 from triplewire.clients.dashboards.store import ID_PATTERN, DashboardStore, StoredDashboard
+from triplewire.clients.dashboards.syntax import find_syntax_errors
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.sparql import SparqlClient
@@ -35,7 +36,7 @@ _file_arguments = click.argument(
     type=click.Path(exists=True, dir_okay=False, allow_dash=True, path_type=Path),
 )
 _allow_warnings_option = click.option(
-    "--allow-warnings", is_flag=True, help="Accept unknown keys and invalid options. The page warns of them."
+    "--allow-warnings", is_flag=True, help="Accept unknown keys, invalid options and invalid SPARQL."
 )
 
 
@@ -102,8 +103,8 @@ def print_dashboard(store: DashboardStore, dashboard_id: str) -> None:
 @_file_arguments
 @_allow_warnings_option
 def check(paths: Sequence[Path], *, allow_warnings: bool) -> None:
-    """Check dashboard files as the page does, without a broker. Queries and updates are not checked."""
-    _read_files(paths, allow_warnings=allow_warnings)
+    """Check the format and the SPARQL of dashboard files, without a broker. Only `store` checks their prefixes."""
+    _read_files(paths, None, allow_warnings=allow_warnings)
 
 
 @dashboards.command(
@@ -125,9 +126,8 @@ def store_dashboards(
     Nothing is stored if a file has a problem, would replace an edit, or seems to have been renamed.
     """
     ids = _choose_ids(paths, given_id)
-    new_versions = dict(
-        zip(ids, map(StoredDashboard.from_dashboard, _read_files(paths, allow_warnings=allow_warnings)), strict=True)
-    )
+    contents = _read_files(paths, store.fetch_prefixes(), allow_warnings=allow_warnings)
+    new_versions = dict(zip(ids, map(StoredDashboard.from_dashboard, contents), strict=True))
     stored = store.fetch_all()
     others = {dashboard_id: version for dashboard_id, version in stored.items() if dashboard_id not in ids}
     obstacles: list[str | None] = []
@@ -168,13 +168,17 @@ def delete(store: DashboardStore, dashboard_id: str, *, force: bool) -> None:
     click.echo(f"{dashboard_id}\tdeleted")
 
 
-def _read_files(paths: Sequence[Path], *, allow_warnings: bool) -> list[Dashboard]:
+def _read_files(paths: Sequence[Path], prefixes: Mapping[str, str] | None, *, allow_warnings: bool) -> list[Dashboard]:
     """Return the dashboards in the files. Report the problems of all files before failing."""
     results = []
     for path in paths:
         with click.open_file(str(path), "rb") as file:
-            results.append(check_file(file.read(MAX_BYTES + 1)))
-        _report_problems(str(path), results[-1])
+            result = check_file(file.read(MAX_BYTES + 1))
+        if not result.errors:
+            # These are warnings, because a remote store may have a dialect and prefixes of its own.
+            result.warnings += find_syntax_errors(result.dashboard, prefixes)
+        _report_problems(str(path), result)
+        results.append(result)
     if any(result.errors for result in results):
         raise click.ClickException("correct the errors above")
     if any(result.warnings for result in results) and not allow_warnings:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import sys
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import IO, Any, cast
@@ -27,7 +28,7 @@ from triplewire.jsap.lexical import to_lexical_form
 from .common import CredentialAndTlsOptions, DurationParam, broker_url_option, credential_and_tls_options, is_terminal
 from .help import SectionedCommand, format_examples
 from .point_edits import EditOptions, edit_options
-from .point_keys import parse_keys
+from .point_keys import KeyExpander, parse_keys
 from .query import print_table
 
 _FORMATS = {
@@ -66,7 +67,8 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     metavar="[VARIABLE=]KEY",
     multiple=True,
     callback=parse_keys,
-    help="Select this key: an IRI, a literal's text, or a term in N-Triples. Can be repeated.  [all keys]",
+    help="Select this key: an IRI, a prefixed name, a literal's text, or a term in N-Triples."
+    " Can be repeated.  [all keys]",
 )
 @click.option("--from", "start", metavar="TIME", callback=_parse_time, help="Start, inclusive.")
 @click.option("--to", "end", metavar="TIME", callback=_parse_time, help="End, exclusive.")
@@ -133,7 +135,10 @@ def points(
             return
         missing_periods: list[Period] = []
         try:
+            expander = KeyExpander(client, name)
+            selection["key"] = expander.expand_keys(selection["key"])
             if action is not None:
+                edit = replace(edit, rename_to=expander.expand_new_keys(edit.rename_to, selection["key"]))
                 edit.apply(client.edit_history(name), name, selection)
                 return
             _print_points(
@@ -170,13 +175,12 @@ def _print_points(client: SparqlClient, name: str, options: PointOptions, format
     pages = client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options)
     solutions = _parse_solutions(cast("IO[bytes]", _JoinedTsvPages(pages)), "tsv")
     if format_ is None:
-        _print_point_table(solutions)
+        _print_point_table(solutions, TermFormatter(client.prefixes() or {}))
     else:
         solutions.serialize(keep_carriage_returns(sys.stdout.buffer, _FORMATS[format_]), _FORMATS[format_])
 
 
-def _print_point_table(solutions: QuerySolutions) -> None:
-    formatter = TermFormatter({})
+def _print_point_table(solutions: QuerySolutions, formatter: TermFormatter) -> None:
     names = [variable.value for variable in solutions.variables]
 
     def format_cell(name: str, term: Any) -> str:

@@ -13,15 +13,18 @@ from typing import IO
 
 import click
 
+from triplewire.broker.errors import ConnectionLost, RequestError
 from triplewire.broker.model import Bindings, Query
 from triplewire.broker.wire import media
-from triplewire.clients.prefixes import TermFormatter
+from triplewire.clients.prefixes import TermFormatter, needs_broker_prefixes
+from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.flows import HttpRequestFlows, QueryResults, build_update_request
 from triplewire.clients.protocol.http_drivers import HttpDriver
 from triplewire.clients.sparql import SparqlClient
 
 from .common import (
     CredentialAndTlsOptions,
+    broker_url_option,
     credential_and_tls_options,
     is_terminal,
     query_dataset_options,
@@ -173,21 +176,26 @@ def _describe_update_response(body: bytes) -> str:
 
 
 @click.command(
-    epilog=format_examples("triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"),
 )
+@broker_url_option("The broker whose prefixes the query uses.")
+@credential_and_tls_options
 @sparql_arguments
-def explain(sparql: str | None, file: IO[bytes] | None) -> None:
+def explain(url: str, sparql: str | None, file: IO[bytes] | None, access: CredentialAndTlsOptions) -> None:
     """Show what a subscription to a query would cost: which changes affect it, and what the broker then evaluates.
 
-    The command does not contact a broker. It knows the query's own prefixes and the default ones.
+    The command contacts the broker only for prefixes that the query does not declare.
     """
     from triplewire.broker.config import SparqlConfig
     from triplewire.spu.analysis.analysis import analyze_query
     from triplewire.spu.explanation import explain_query
 
+    text = read_sparql(sparql, file)
     config = SparqlConfig()
-    analyzer = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
-    report = explain_query(Query(read_sparql(sparql, file)), analyzer)
+    prefixes = _fetch_prefixes_for(text, url, access) if needs_broker_prefixes(text) else config.prefixes
+    analyzer = partial(analyze_query, base_iri=config.base_iri, prefixes=prefixes)
+    report = explain_query(Query(text), analyzer)
     reason = report.followed.removeprefix(_FULL_EVALUATION_EXPLAIN_PREFIX)
     print(f"{'re-evaluated' if reason != report.followed else 'incremental'}: {reason}")
     for pattern in report.touched_by:
@@ -196,3 +204,24 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
         print(line)
     for warning in report.warnings:
         print(f"warning: {warning.message}")
+
+
+def _fetch_prefixes_for(sparql: str, url: str, access: CredentialAndTlsOptions) -> dict[str, str]:
+    """Return the broker's prefixes. Fail if the query cannot be parsed with them."""
+    from triplewire.broker.sparql.parser import parse_query
+    from triplewire.broker.sparql.prologue import Prologue
+
+    advice = "declare the query's prefixes, or name their broker with --url"
+    tokens = access.create_token_source(EndpointUrls.from_url(url))
+    try:
+        with SparqlClient(url, settings=access.apply_tls_options(), authorization=tokens) as client:
+            prefixes = client.prefixes()
+    except ConnectionLost as error:
+        raise click.ClickException(f"{advice}: {error}") from error
+    if prefixes is None:
+        raise click.ClickException(f"{advice}: {url} does not publish its prefixes")
+    try:
+        parse_query(sparql, Prologue(prefixes=prefixes))
+    except RequestError as error:
+        raise click.ClickException(error.description) from error
+    return prefixes

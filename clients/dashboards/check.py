@@ -114,8 +114,7 @@ class _PartReader:
 
     def _read_item(self, kind: str, items: list[Any], index: int) -> dict[str, Any] | None:
         item = items[index]
-        title = f" ({_quote(item['title'])})" if isinstance(item, dict) and _is_text(item.get("title")) else ""
-        reader = _PartReader(self.result, f"{kind} {index + 1}{title}: ")
+        reader = _PartReader(self.result, f"{describe_item(kind, index, item)}: ")
         if not isinstance(item, dict):
             self.result.errors.append(f"{reader.subject}it must be an object")
             return None
@@ -152,6 +151,12 @@ class _PartReader:
 
     def _warn(self, message: str) -> None:
         self.result.warnings.append(self.subject + message)
+
+
+def describe_item(kind: str, index: int, item: object) -> str:
+    """Name a tile or a variable for a message."""
+    title = f" ({_quote(item['title'])})" if isinstance(item, dict) and _is_text(item.get("title")) else ""
+    return f"{kind} {index + 1}{title}"
 
 
 def _is_text(value: Any) -> bool:

@@ -69,6 +69,10 @@ class DashboardStore:
     def __init__(self, client: SparqlClient) -> None:
         self._client = client
 
+    def fetch_prefixes(self) -> dict[str, str] | None:
+        """Return the prefixes that the dashboards need not declare, or None if the broker does not say."""
+        return self._client.prefixes()
+
     def fetch_all(self) -> dict[str, StoredDashboard]:
         """Return the dashboards that the client may read, keyed and sorted by ID."""
         return self._fetch("")

@@ -22,6 +22,7 @@ from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, Method, SparqlRequestFlows
 from triplewire.clients.protocol.histories import Parameters, build_points_request, locate_histories
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
+from triplewire.clients.protocol.prefixes import fetch_prefixes
 from triplewire.clients.settings import ClientSettings
 
 from .errors import ToolRefused
@@ -114,6 +115,10 @@ class McpBrokerClient:
             self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
         )
         return await self._read_results(reply, max_rows)
+
+    async def fetch_prefixes(self, query_url: str) -> dict[str, str] | None:
+        """Return the broker's prefixes, or None if it does not publish them. Raises `ClientError`."""
+        return await self._driver.run_flow(fetch_prefixes(self._flows, query_url))
 
     async def list_histories(self, url: str) -> list[dict[str, Any]]:
         """Return the broker's description of each history at `url`. Raises `ClientError`."""

@@ -16,6 +16,7 @@ from mcp.types import Tool
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query, Update
 from triplewire.clients.application import OperationWithEndpoint
+from triplewire.clients.prefixes import needs_broker_prefixes
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import explain_query
 
@@ -33,10 +34,10 @@ _MAX_VALIDATION_ERROR_CHARS = 300
 _OPTIONAL_TOOLS = ("list_histories", "read_history")
 
 
-def explain_query_as_dict(query: Query) -> dict[str, Any]:
+def explain_query_as_dict(query: Query, prefixes: dict[str, str] | None = None) -> dict[str, Any]:
     """Return how a subscription is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
     config = SparqlConfig()
-    analyze = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
+    analyze = partial(analyze_query, base_iri=config.base_iri, prefixes=prefixes or config.prefixes)
     return asdict(explain_query(query, analyze))
 
 
@@ -146,10 +147,12 @@ class McpTools:
         await caller.unsubscribe(arguments["subscription"])
         return {"unsubscribed": True}
 
-    async def _run_explain_query_tool(self, _: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+    async def _run_explain_query_tool(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         # This adds the profile's prefixes, if there is a profile.
-        query = self._request_builder.build_query(arguments["sparql"]).operation
-        return await asyncio.to_thread(explain_query_as_dict, Query(query.sparql))
+        request = self._request_builder.build_query(arguments["sparql"])
+        sparql = request.operation.sparql
+        prefixes = await caller.broker_client.fetch_prefixes(request.url) if needs_broker_prefixes(sparql) else None
+        return await asyncio.to_thread(explain_query_as_dict, Query(sparql), prefixes)
 
     async def _list_streams(self, caller: McpCaller, _: dict[str, Any]) -> dict[str, Any]:
         return {"streams": await caller.broker_client.list_streams(self._request_builder.streams_url)}

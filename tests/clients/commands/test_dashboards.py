@@ -194,3 +194,29 @@ def test_token_needs_the_rights_to_read_and_write_and_invitations_survive(run, t
             assert run_with(token, "delete", "office", "--force")[0] == EXIT_REFUSED
         assert run_with(secured.token("deployer"), "store", "office.json")[1] == "office\treplaced\n"
         assert "Edited heat" in run_with(viewer, "print", "office")[1]
+
+
+@pytest.mark.parametrize(
+    ("members", "place"),
+    [
+        ({"tiles": [{"sparql": "SELEC * { ?s"}]}, "tile 1"),
+        ({"tiles": [{"sparql": "SELECT ?s { ?s ?p ?o } GROUP BY ?p"}]}, "tile 1"),
+        ({"tiles": [{"history": {"name": "a", "keyQuery": "SELECT * { 'a }"}}]}, "history.keyQuery"),
+        ({"tiles": [{"sparql": "ASK {}", "action": {"title": "Go", "update": "CLEAR GRAPH ?g"}}]}, "action.update"),
+        ({"variables": [{"name": "g", "sparql": "SELECT * FROM ?g {}"}]}, "variable 1"),
+    ],
+)
+def test_invalid_sparql_is_refused_unless_warnings_are_allowed(run, broker, members, place):
+    name = write("office.json", OFFICE | members)
+    assert cli.run(["dashboards", "check", name]) == EXIT_REFUSED
+    code, _, errors = run("store", name)
+    assert (code, read_triples(broker)) == (EXIT_REFUSED, [])
+    assert place in errors
+    assert run("store", name, "--allow-warnings")[0] == 0
+
+
+def test_check_accepts_undeclared_prefixes_and_variables_that_the_page_replaces():
+    action = {"title": "Go", "update": "INSERT DATA { GRAPH ?g { ?room ex:for ?_range } }"}
+    tiles = [{"sparql": "SELECT * FROM ?g { ?room a ex:Room FILTER(geof:sfWithin(?a, ?b)) }", "action": action}]
+    variables = [{"name": "g", "sparql": "SELECT ?graph { GRAPH ?graph {} }"}]
+    assert cli.run(["dashboards", "check", write("office.json", {"variables": variables, "tiles": tiles})]) == 0

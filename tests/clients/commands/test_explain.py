@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.running import free_port
 
 from triplewire.clients import cli
 
@@ -34,3 +35,9 @@ def test_explain_names_limit_as_the_reason_a_query_is_not_evaluated_incrementall
 def test_explain_prints_the_plan_of_an_incremental_query(capsys):
     assert cli.run(["explain", "SELECT ?v { ?s <urn:p> ?v ; <urn:in> <urn:hall> }"]) == 0
     assert capsys.readouterr().out.splitlines()[-2:] == ["  ?s <urn:p> ?v", "  ?s <urn:in> <urn:hall>"]
+
+
+def test_explain_needs_the_broker_only_for_an_undeclared_prefix():
+    command = ["explain", "--url", f"http://127.0.0.1:{free_port()}"]
+    assert cli.run([*command, "PREFIX ex: <urn:> ASK { ex:a rdfs:label _:b }"]) == 0
+    assert cli.run([*command, "ASK { ex:a rdfs:label _:b }"]) == 1

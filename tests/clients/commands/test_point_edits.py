@@ -6,6 +6,7 @@ from uuid import uuid4
 
 import pytest
 from support.edited_histories import format_hourly_points, list_values, run_editable_broker
+from support.value_histories import EX
 
 from triplewire.clients import SparqlClient, cli
 
@@ -14,7 +15,7 @@ ALL_VALUES = list(range(6))
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory):
-    with run_editable_broker(tmp_path_factory.mktemp("data")) as broker:
+    with run_editable_broker(tmp_path_factory.mktemp("data"), "--set", f"sparql.prefixes.ex={EX}") as broker:
         yield broker.http
 
 
@@ -103,3 +104,23 @@ def test_rename_replaces_one_variable_of_a_key(client, run):
 
     keys = {(point.key_s, point.key_code) for point in client.points("pairs")}
     assert keys == {("urn:a", 1), ("urn:a", 3), ("urn:b", 1), ("urn:b", 2)}
+
+
+@pytest.mark.parametrize(("old", "new"), [("", ""), ("s=", "s="), ("s=", "")])
+def test_keys_can_have_the_prefixes_of_the_broker(client, run, old, new):
+    name = uuid4().hex
+    client.edit_history("observations").upload(format_hourly_points(EX + name, [7]))
+    assert EX + name in run("observations", "--key", f"{old}ex:{name}")[1]
+    assert run("observations", "--key", f"{old}ex:{name}", "--rename-to", f"{new}ex:{name}2", "--yes")[0] == 0
+    assert list_values(client, f"{EX}{name}2") == [7]
+
+
+def test_literal_key_that_looks_like_a_prefixed_name_stays_a_literal(client, run):
+    client.edit_history("observations").upload(b'?key\t?time\t?value\n"owl:1"\t2020-01-01T00:00:00Z\t7\n')
+    assert run("observations", "--key", "owl:1", "--rename-to", "owl:2", "--yes")[0] == 0
+    assert '"owl:2"' in run("observations", "--key", "owl:2")[1]
+
+
+def test_unknown_prefix_of_a_key_is_reported(url, capsys):
+    cli.run(["points", "--url", url, "observations", "--key", "typo:kitchen"])
+    assert "typo:" in capsys.readouterr().err

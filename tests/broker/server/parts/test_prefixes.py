@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import closing
 
 import httpx
@@ -10,6 +11,8 @@ from support.following import rows
 from support.subscriber import Subscriber
 from support.value_histories import EX, read_values, set_value, update
 from support.waiting import wait_until
+
+from triplewire.clients import cli
 
 WITH_NEW = {"prefixes": {"": EX, "new": EX}}
 QUERY = "SELECT ?v { new:a new:value ?v }"
@@ -83,3 +86,14 @@ def test_changed_and_removed_prefixes_wait_for_a_restart(reloadable):
     report = broker.reload(sparql={"prefixes": {"new": "urn:other:", "more": EX}})
     assert sorted(report["needs_restart"]) == ["sparql.prefixes.", "sparql.prefixes.new"]
     assert list(rows(broker, "SELECT ?v { new:a :value ?v ; more:value ?v }")) == ["1"]
+
+
+def test_commands_know_an_added_prefix(reloadable, tmp_path, capsys):
+    broker = reloadable()
+    path = tmp_path / "office.json"
+    path.write_text(json.dumps({"tiles": [{"sparql": QUERY}]}))
+    commands = [["explain", QUERY], ["dashboards", "store", str(path)]]
+    assert [cli.run([*command, "--url", broker.http]) for command in commands] == [1, 1]
+    broker.reload(sparql=WITH_NEW)
+    assert [cli.run([*command, "--url", broker.http]) for command in commands] == [0, 0]
+    assert f"affected by <{EX}a> <{EX}value> ?v" in capsys.readouterr().out
