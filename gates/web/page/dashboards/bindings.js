@@ -5,6 +5,7 @@ import { bindVariables } from "../jsap/forced_bindings.js";
 import { isValidIri } from "../rdf/prefixes.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
 import { findVariables } from "../rdf/tokenizer.js";
+import { listMinusEdits } from "./minus_binding.js";
 import { RANGE_VARIABLE, bindPeriod } from "./period_binding.js";
 
 const ALL_TIME_DURATION = "P365000D";
@@ -73,7 +74,7 @@ function toDuration(range) {
 function bindTerms(sparql, entries, range) {
   const period = parsePeriod(range);
   const texts = entries.filter(([, term]) => isNameable(term)).map(([name, term]) => [name, serializeTerm(term)]);
-  const boundText = bindVariables(period ? bindPeriod(sparql, period) : sparql, new Map(texts));
+  const boundText = bindVariables(period ? bindPeriod(sparql, period) : sparql, new Map(texts), listMinusEdits);
   if (boundText.length > MAX_BOUND_CHARACTERS)
     throw new Error("The text is too long with the values of its variables.");
   return boundText;

@@ -5,7 +5,7 @@
 //     GROUP BY ?v, ORDER BY ?v   GROUP BY (term)
 //     BOUND(?v)                  (true)
 //     AS ?v, VALUES ?v           an error, because the text assigns ?v
-//     SELECT ?v in a subselect   an error here, but supported on the command line
+//     SELECT ?v in a subselect   SELECT (term AS ?v_1), because the outer query may assign ?v
 
 import { validateLexicalForm } from "../rdf/datatypes.js";
 import { declaredPrefixes, tokenize, upperText, usedPrefixes } from "../rdf/tokenizer.js";
@@ -14,16 +14,21 @@ const MODIFIER_ENDS = ["HAVING", "ORDER", "LIMIT", "OFFSET", "VALUES", "}", "GRO
 const CLAUSE_ENDS = { SELECT: ["WHERE", "FROM", "{"], GROUP: MODIFIER_ENDS, ORDER: MODIFIER_ENDS };
 const ESCAPES = { "\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f" };
 
-/** Replace variables in a query or update. `terms` maps variable names to terms in SPARQL syntax. */
-export function bindVariables(sparql, terms) {
-  const tokens = tokenize(sparql);
+/**
+ * Replace variables in a query or update. `terms` maps variable names to terms in SPARQL syntax.
+ *
+ * @param listMoreEdits Gets the result of `scanTokens` and `terms`, and returns further edits as { start, end, text }.
+ */
+export function bindVariables(sparql, terms, listMoreEdits = () => []) {
+  const tokens = scanTokens(sparql);
+  const replacements = tokens.flatMap(({ kind, text, start, end }, index) => {
+    const term = kind === "variable" ? terms.get(text.slice(1)) : undefined;
+    return term === undefined ? [] : { start, end, ...buildReplacement(tokens, index, term) };
+  });
+  const edits = [...listMoreEdits(tokens, terms), ...replacements].sort((a, b) => a.start - b.start);
   let result = "";
   let copiedUpTo = 0;
-  for (const occurrence of findOccurrences(tokens)) {
-    const token = tokens[occurrence.index];
-    const term = terms.get(token.text.slice(1));
-    if (term === undefined) continue;
-    const { start = token.start, end = token.end, text } = buildReplacement(tokens, occurrence, term);
+  for (const { start, end, text } of edits) {
     result += `${sparql.slice(copiedUpTo, start)} ${text} `;
     copiedUpTo = end;
   }
@@ -39,27 +44,40 @@ export function buildPrologue(sparql, namespaces) {
     .join("");
 }
 
-/** Yield each occurrence of a variable, with its enclosing clause and nesting depths. */
-function* findOccurrences(tokens) {
-  let clause = "";
-  let braceDepth = 0;
-  let parenDepth = 0;
-  for (let index = 0; index < tokens.length; index += 1) {
-    const { kind, text } = tokens[index];
-    const normalized = kind === "word" ? text.toUpperCase() : text;
-    if (clause && parenDepth === 0 && CLAUSE_ENDS[clause].includes(normalized)) clause = "";
-    if (kind === "word" && Object.hasOwn(CLAUSE_ENDS, normalized)) clause = normalized;
-    if (text === "{") braceDepth += 1;
-    if (text === "}") braceDepth -= 1;
-    if (text === "(") parenDepth += 1;
-    if (text === ")") parenDepth -= 1;
-    if (kind === "variable") yield { index, clause, braceDepth, parenDepth };
-  }
+/**
+ * Tokenize a text, and give each token its `clause`, its `parenDepth` within its braces, and an `aliasSuffix`.
+ *
+ * With that suffix, a replaced variable can be assigned at the token. AS must not assign a variable that is in scope
+ * (SPARQL 1.1, 18.2.1), so the suffix differs inside each SELECT that lists its columns, and never reaches the results.
+ */
+function scanTokens(sparql) {
+  const tokens = tokenize(sparql);
+  const usedNumbers = new Set(tokens.map(({ kind, text }) => kind === "variable" && text.split("_").at(-1)));
+  let number = 0;
+  const createSuffix = () => {
+    do number += 1;
+    while (usedNumbers.has(String(number)));
+    return `_${number}`;
+  };
+  const createScope = aliasSuffix => ({ clause: "", parenDepth: 0, aliasSuffix, innerSuffix: aliasSuffix });
+  const scopes = [createScope("")];
+  return tokens.map(token => {
+    const [scope, text] = [scopes.at(-1), upperText(token)];
+    if (scope.clause && scope.parenDepth === 0 && CLAUSE_ENDS[scope.clause].includes(text)) scope.clause = "";
+    if (Object.hasOwn(CLAUSE_ENDS, text)) scope.clause = text;
+    if (text === "SELECT") scope.innerSuffix = createSuffix();
+    if (text === "*" && scope.clause === "SELECT" && scope.parenDepth === 0) scope.innerSuffix = scope.aliasSuffix;
+    if (text === "{") scopes.push(createScope(scope.innerSuffix));
+    if (text === "}" && scopes.length > 1) scopes.pop();
+    if (text === "(") scope.parenDepth += 1;
+    if (text === ")") scope.parenDepth -= 1;
+    return Object.assign(token, scope);
+  });
 }
 
 /** Return the `text` that replaces an occurrence, with `start` and `end` if it replaces more than the variable. */
-function buildReplacement(tokens, { index, clause, braceDepth, parenDepth }, term) {
-  const variable = tokens[index].text;
+function buildReplacement(tokens, index, term) {
+  const { text: variable, clause, parenDepth, aliasSuffix } = tokens[index];
   const previous = upperText(tokens[index - 1]);
   const enclosingKeyword = previous === "(" ? upperText(tokens[index - 2]) : null;
   if (previous === "AS" || previous === "VALUES" || enclosingKeyword === "VALUES") {
@@ -69,8 +87,7 @@ function buildReplacement(tokens, { index, clause, braceDepth, parenDepth }, ter
     return { start: tokens[index - 2].start, end: tokens[index + 1].end, text: "(true)" };
   if (!clause || parenDepth !== 0) return { text: term };
   if (clause !== "SELECT") return { text: `(${term})` };
-  if (braceDepth > 0) throw new Error(`this page cannot bind ${variable}, because a subselect projects it`);
-  return { text: `(${term} AS ${variable})` };
+  return { text: `(${term} AS ${variable}${aliasSuffix})` };
 }
 
 /** Convert user input to one SPARQL term of the binding's type. Throw if the input is invalid for that type. */
