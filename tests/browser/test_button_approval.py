@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from urllib.parse import urlencode
 
 import pytest
-from browser.actions import click_button, post_update
+from browser.actions import choose_file, click_button, post_update
 from browser.audit import find_violations, save_screenshots
 from browser.dashboards import build_storing_update, select_values, table_rows
 from playwright.sync_api import expect
@@ -16,6 +17,7 @@ UPDATE = "INSERT { GRAPH ?plan { ?room <urn:mode> ?mode ; <urn:for> ?_range } } 
 PLAN = {"name": "plan", "sparql": "SELECT ?g ?name { ?g <urn:plan> ?name }"}
 MODE = {"name": "mode", "sparql": 'SELECT ?m ?name { VALUES (?m ?name) { ("eco" "Eco") } }'}
 ROOMS = {"title": "Rooms", "sparql": "SELECT ?room ?floor { ?room <urn:on> ?floor } ORDER BY ?room"}
+SMALL_UPDATE = "INSERT { GRAPH ?plan { ?room <urn:mode> ?mode ; <urn:at> ?now } } WHERE { BIND(NOW() AS ?now) }"
 WRITTEN = "SELECT ?g ?room ?mode { GRAPH ?g { ?room <urn:mode> ?mode } } ORDER BY ?room"
 
 
@@ -172,3 +174,49 @@ def test_update_that_cannot_be_checked_is_refused(page, show, comment):
     show(f"{UPDATE} # {comment}")
     expect(click_row(page)).to_have_count(0)
     expect(page.locator("#toast")).to_contain_text("not run")
+
+
+def test_small_change_of_a_row_is_confirmed_in_words(page, show, broker, axe):
+    show(SMALL_UPDATE, link={"var.plan": "<urn:g:setpoints>"})
+    dialog = click_row(page)
+    expect(dialog.get_by_role("listitem")).to_contain_text(["eco", "attic"])
+    expect(dialog).not_to_contain_text("INSERT")
+    assert find_violations(page, axe) == []
+    click_button(dialog, "Details")
+    expect(dialog.locator("pre")).to_contain_text("<urn:attic>")
+    click_button(dialog, "Cancel")
+    click_button(click_row(page, 1), "Confirm")
+    expect(page.locator("#toast")).to_contain_text("done")
+    assert select_values(broker, WRITTEN) == [["urn:g:setpoints", "urn:hall", "eco"]]
+
+
+def test_small_change_is_shown_as_sparql_if_a_link_or_a_file_has_a_part_in_it(page, show):
+    show(SMALL_UPDATE, link={"var.plan": "<urn:g:locks>"})
+    expect(click_row(page).locator("pre")).to_contain_text("g:locks")
+    click_button(page, "Cancel")
+    action = {"title": "Set", "update": "INSERT DATA { ?room <urn:seen> true }"}
+    choose_file(page, "dashboard-file", "rooms.json", json.dumps({"tiles": [ROOMS | {"action": action}]}))
+    page.wait_for_url(lambda url: "shared=" in url)
+    expect(click_row(page).locator("pre")).to_contain_text("<urn:seen>")
+    page.evaluate("localStorage.clear()")  # only the link has the dashboard now
+    page.reload()
+    expect(click_row(page).locator("pre")).to_contain_text("<urn:seen>")
+
+
+@pytest.mark.parametrize(
+    ("update", "count"),
+    [
+        ("PREFIX : <urn:> DELETE { ?room :n ?old } INSERT { ?room :n 1 . ?room a :Seen } WHERE { ?room :n ?old }", 3),
+        ("delete where { ?room rdfs:label ?any }", 1),
+        ("DELETE WHERE { ?room ?p ?o }", None),
+        ("DELETE { ?other <urn:n> 1 } WHERE { ?room <urn:near> ?other }", None),
+        ("INSERT DATA { ?room <urn:n> 1 . <urn:door> <urn:open> true }", None),
+        ("INSERT DATA { ?room <urn:n> [ <urn:open> true ] }", None),
+        ("INSERT { ?room <urn:n> 1 } WHERE { {} } ; DROP ALL", None),
+        ("INSERT { ?room <urn:n> 1 } WHERE { SERVICE <urn:other> {} }", None),
+        ("INSERT { ?room <urn:n> 1 } WHERE {", None),
+    ],
+)
+def test_only_changes_of_named_properties_of_the_row_are_described(call, update, count):
+    row = {"room": {"type": "uri", "value": "urn:hall"}}
+    assert call("dashboards/row_changes", "it.listRowChanges(...arguments)?.length", update, row) == count

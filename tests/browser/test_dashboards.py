@@ -165,3 +165,19 @@ def test_tiles_share_one_connection_and_survive_a_restart_of_the_broker(browser)
         expect(cells).to_have_text(["4", "5"])
         expect(page.locator(".dashboard .query-status")).to_have_text("Live")
         assert health(broker)["sockets"] == 1
+
+
+def test_enlarged_table_stays_live_and_counts_its_rows(page, empty_broker):
+    width = tile(page, "b").bounding_box()["width"]
+    choose_action(page, "Actions for b", "Enlarge")
+    expect(tile(page, "a")).to_be_hidden()
+    assert tile(page, "b").bounding_box()["width"] > 2 * width
+    for operation, count in (
+        ("INSERT DATA { <urn:b> <urn:value> 1, 2, 3 }", 3),
+        ("DELETE DATA { <urn:b> <urn:value> 1 }", 2),
+    ):
+        post_update(empty_broker, operation)
+        expect(tile(page, "b").locator(".row-count")).to_have_text(f"{count} rows")
+    page.keyboard.press("Escape")
+    expect(tile(page, "a")).to_be_visible()
+    assert tile(page, "b").bounding_box()["width"] == width

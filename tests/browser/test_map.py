@@ -331,3 +331,34 @@ def test_markup_stays_text_in_labels_popups_and_the_legend(browser, empty_broker
         expect(popup(page).get_by_role("link")).to_have_text(markup)
         expect(popup(page).locator("dd")).to_have_text(["<b>note</b>", "1 <i>u</i>"])
         expect(page.locator(".map-view :is(img, b, i)")).to_have_count(0)
+
+
+def test_places_without_a_value_do_not_move_markers_and_outlines_are_not_counted(browser, broker):
+    query = f"""SELECT * {{ VALUES (?name ?where ?bikes) {{
+        ("Center" {wkt("POLYGON((0 0, 10 0, 10 10, 0 10, 0 0))")} UNDEF) ("Empty" {wkt("POINT(5.1 5.3)")} 0)
+        ("Planned" {wkt("POINT(7.9 5)")} UNDEF) ("Full" {wkt("POINT(8 5.3)")} 9) }} }}"""
+    with open_page(browser, broker.http, store_map(broker, query, warnBelow="1")) as page:
+        expect(markers(page)).to_have_text(["▼0", "9"])
+        empty, full = read_boxes(markers(page))
+        assert empty["y"] == full["y"]
+
+
+def test_dots_show_each_place_and_the_viewer_can_switch_to_values(browser, broker):
+    load_stations(broker, 25, 5)
+    with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY, warnBelow="1", markers="dots")) as page:
+        expect(markers(page)).to_have_count(25)
+        expect(markers(page).filter(has_text="▼")).to_have_count(5)
+        marker(page, "Station 0,").click()
+        expect(popup(page).locator("dd")).to_have_text("0")
+        click_button(page, "Dots")
+        expect(page.locator(".marker > .several").first).to_be_visible()
+
+
+def test_map_of_a_resource_with_many_related_values_fits_the_window(browser, empty_broker):
+    values = "a <urn:Station> ; <urn:co2> 500 ; <urn:pupils> 90"
+    schools = " ".join(f"<urn:school:{number}> <urn:in> <urn:district> ; {values} ." for number in range(30))
+    outline = wkt("POLYGON((0 0, 1 0, 1 1, 0 0))")
+    post_update(empty_broker, f"INSERT DATA {{ {schools} <urn:district> <{GEO}asWKT> {outline} }}")
+    with open_page(browser, empty_broker.http, "data?thing=urn:district") as page:
+        expect(page.locator(".linked-sensors li").nth(20)).to_be_visible()
+        expect(page.locator(".resource-place")).to_be_in_viewport(ratio=1)

@@ -255,7 +255,7 @@ def test_sign_in_with_a_link_and_stay_signed_in_as_a_viewer(page, hall, open_vie
     expect(viewer.get_by_role("button", name=re.compile("Add tile|Acknowledge"))).to_have_count(0)
     expect(viewer.locator(".action-heading:visible, td:has(.row-action):visible")).to_have_count(0)
     viewer.locator(".row-action").dispatch_event("click")
-    click_button(viewer.get_by_role("dialog"), "Run update")
+    click_button(viewer.get_by_role("dialog"), "Confirm")
     expect(viewer.locator("#toast")).to_contain_text("refused")
     edit = build_storing_update("soda", {"title": "Mine", "tiles": []})
     assert hall.update(edit, hall.invited_headers("guest")).status_code == 403
@@ -287,7 +287,7 @@ def test_acknowledge_an_alarm(page, hall):
     measure(hall, "R643", 26.5)
     expect(table_rows(page, "Alarms")).to_have_count(2)
     click_button(table_rows(page, "Alarms").first, "Acknowledge")
-    click_button(page.get_by_role("dialog"), "Run update")
+    click_button(page.get_by_role("dialog"), "Confirm")
     expect(table_rows(page, "Alarms")).to_contain_text(["R643"])
     expect(tile(page, "Open alarms").locator(".value")).to_have_text("1")
 

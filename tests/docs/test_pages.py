@@ -76,7 +76,7 @@ def _save_dashboard_and_acknowledge(page, block):
     page.mouse.move(0, 0)
     save_screenshots(page, "building")
     click_button(alarms, "Acknowledge")
-    click_button(page.get_by_role("dialog"), "Run update")
+    click_button(page.get_by_role("dialog"), "Confirm")
     expect(alarms).to_have_count(0)
 
 

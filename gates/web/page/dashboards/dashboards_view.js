@@ -171,7 +171,11 @@ export class DashboardsView {
 
   /** Show the saved dashboard at an address, or with the address null a dashboard that is saved nowhere. */
   open(address, parameters, unsavedDashboard = null) {
-    const bar = new SelectionBar(parameters, () => bar === this.bar && this.followSelection());
+    const bar = new SelectionBar(
+      parameters,
+      () => bar === this.bar && this.followSelection(),
+      address?.place === BROKER,
+    );
     this.reset(address);
     this.bar = bar;
     this.prepareGrid();

@@ -1,6 +1,7 @@
 // The button in each row of a table, which runs the tile's update with that row's values.
 //
-// The viewer confirms the exact text of each update, unless an approval covers it (see approvals.js).
+// The viewer confirms the exact text of each update, unless an approval covers it (see approvals.js). For a small
+// change to the row, on a dashboard in the broker, the viewer confirms a description instead (see row_changes.js).
 
 import { sendUpdate } from "../api/broker.js";
 import { parsePeriod } from "../history/time_ranges.js";
@@ -12,8 +13,9 @@ import { hasVariableGraph, isAmbiguous, isApproved, saveApproval } from "./appro
 import { bindQuery, bindUpdate } from "./bindings.js";
 import { RANGE_VARIABLE } from "./period_binding.js";
 import { randomHex } from "./random_hex.js";
-import { describeShownChoices } from "./selection_bar.js";
-import { confirmUpdate, isRepeatedClick } from "./update_dialog.js";
+import { listRowChanges } from "./row_changes.js";
+import { describeShownChoices, isShownFromBroker } from "./selection_bar.js";
+import { confirmChanges, confirmUpdate, isRepeatedClick } from "./update_dialog.js";
 
 const PAUSE_AFTER_SUCCESS_MS = 1500; // so that an impatient second click does not repeat the update
 
@@ -59,7 +61,7 @@ export class RowAction {
     // A request without a response is repeated as it was, also if it has changed the row or the rows were reloaded.
     const [earlierEntry, request = { sparql, key: randomHex(16) }] =
       [...this.unansweredRequests].find(([other, earlier]) => other === entry || earlier.sparql === sparql) ?? [];
-    if (!(await this.approve(request.sparql, control, request.sparql === sparql))) return;
+    if (!(await this.approve(request.sparql, entry.row, control, request.sparql === sparql))) return;
     this.unansweredRequests.delete(earlierEntry);
     control.setAttribute("aria-disabled", "true");
     try {
@@ -74,11 +76,17 @@ export class RowAction {
   }
 
   /** Return whether the viewer agrees to an update. Unless it `isCurrent`, it is from an earlier row or selection. */
-  async approve(sparql, control, isCurrent) {
+  async approve(sparql, row, control, isCurrent) {
     const subject = this.describe();
     const mayRemember = isCurrent && !hasVariableGraph(subject.update) && ![subject.update, sparql].some(isAmbiguous);
     if (mayRemember && isApproved(subject)) return true;
     const rowValues = readRowValues(control);
+    const mayDescribe = mayRemember && isShownFromBroker() && !findVariables(this.update).includes(RANGE_VARIABLE);
+    const changes = mayDescribe && listRowChanges(subject.update, row);
+    if (changes) {
+      const answer = await confirmChanges({ title: this.title, changes, rowValues });
+      if (!answer.wantsUpdate) return answer.isConfirmed;
+    }
     const { isConfirmed, isRemembered } = await confirmUpdate({ title: this.title, sparql, rowValues, mayRemember });
     if (isRemembered) saveApproval(subject);
     return isConfirmed;

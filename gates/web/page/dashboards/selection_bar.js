@@ -29,13 +29,18 @@ export const getShownSelection = () => shownBar?.selection ?? { range: null, ter
 export const describeShownChoices = () =>
   shownBar.choices.map(({ variable, select }) => ({ ...variable, text: select.selectedOptions[0]?.textContent }));
 
+/** Return whether the broker supplied all of the open dashboard: its link has added neither a tile nor a choice. */
+export const isShownFromBroker = () => shownBar.isStored && shownBar.choices.every(choice => choice.isOffered);
+
 /** Controls that make a dashboard's selection. */
 export class SelectionBar {
   /**
    * @param parameters The URLSearchParams of the link. If one of its choices is invalid, the constructor throws.
    * @param onChange Called when the selection may have changed.
+   * @param isStored Whether the dashboard is stored in the broker.
    */
-  constructor(parameters, onChange) {
+  constructor(parameters, onChange, isStored) {
+    this.isStored = isStored;
     this.onChange = onChange;
     this.chosenRange = parameters.get("range");
     if (this.chosenRange !== null && measureRange(this.chosenRange) === null)
@@ -168,6 +173,12 @@ class VariableChoice {
   /** The term that applies until the viewer chooses: null for "All", or else the first choice. */
   get defaultTerm() {
     return this.variable.all ? null : this.rows?.[0]?.term;
+  }
+
+  /** Whether the chosen term is one of the query's. A link can name any other. */
+  get isOffered() {
+    const chosenTerm = this.bar.chosenTerms.get(this.variable.name);
+    return !chosenTerm || (this.rows ?? []).some(({ term }) => serializeTerm(term) === serializeTerm(chosenTerm));
   }
 
   bind(selection) {

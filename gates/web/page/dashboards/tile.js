@@ -1,9 +1,10 @@
 // A tile of a dashboard: a title, and the live results of one query or the chart of a history.
 
 import { setCuttableText } from "../charts/text.js";
-import { el, setText } from "../ui/dom.js";
+import { el, pluralize, setText } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
+import { iconButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { toFileName } from "./dashboard_format.js";
 import { createTileWarning } from "./format_warnings.js";
@@ -21,11 +22,16 @@ export class Tile {
       this.showState();
       onStateChange();
     });
+    this.rowCount = el("span", { class: "row-count" });
+    if (view === "table") this.content.results.addEventListener("rows", () => this.showRowCount());
+    this.shrinkButton = iconButton("X", "Back to all tiles", () => this.setEnlarged(false), { hidden: true });
     this.header = el(
       "div",
       { class: "tile-header" },
       setCuttableText(el("h3", { title }), title),
+      this.rowCount,
       menuButton("Ellipsis", `Actions for ${title}`, getMenuItems),
+      this.shrinkButton,
     );
     this.error = el("p", { class: "query-problem notice error", role: "alert", tabindex: 0, hidden: true });
     this.status = el("p", { class: "tile-status", hidden: true });
@@ -38,7 +44,29 @@ export class Tile {
       this.status,
       createTileWarning(definition),
     );
+    this.element.addEventListener("keydown", ({ key, target }) => {
+      const closesPopup = target.closest("[role=dialog]") || this.element.querySelector(":popover-open");
+      if (key === "Escape" && this.isEnlarged && !closesPopup) this.setEnlarged(false);
+    });
     this.setSize(definition);
+  }
+
+  get isEnlarged() {
+    return this.element.classList.contains("enlarged");
+  }
+
+  /** Show the tile in place of all tiles, or among them again. This changes nothing for other viewers. */
+  setEnlarged(isEnlarged) {
+    this.element.classList.toggle("enlarged", isEnlarged);
+    this.shrinkButton.hidden = !isEnlarged;
+    (isEnlarged ? this.shrinkButton : this.header.querySelector("button")).focus();
+    this.element.scrollIntoView({ block: "nearest" });
+  }
+
+  /** Count the rows of a table, some of which may be scrolled out of sight. */
+  showRowCount() {
+    const { size } = this.content.results.bag;
+    setText(this.rowCount, size > 1 ? pluralize(size, "row") : "");
   }
 
   /** Subscribe again if the tile has failed or was stopped. */
@@ -60,6 +88,7 @@ export class Tile {
     this.error.hidden = !error;
     this.status.hidden = !status;
     display.element.hidden = Boolean(error || isEmpty) || state === "waiting";
+    this.rowCount.hidden = Boolean(error || status);
     setText(this.error, error);
     setText(this.status, status);
   }

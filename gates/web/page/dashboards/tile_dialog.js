@@ -2,6 +2,7 @@
 
 import { fetchHistories } from "../api/histories.js";
 import { createEditor } from "../editor/editor.js";
+import { MARKER_CHOICES } from "../map/marks.js";
 import { COORDINATE_CHOICES } from "../map/place_reader.js";
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
@@ -68,6 +69,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
     "Coordinates",
     dropdown([["", "Automatic"], ...COORDINATE_CHOICES], definition.options.coordinates, { name: "coordinates" }),
   );
+  const markersField = field("Markers", dropdown(MARKER_CHOICES, definition.options.markers, { name: "markers" }));
   const columnFields = el(
     "div",
     {},
@@ -77,6 +79,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
       field("Value column", createInput("value", { placeholder: "Automatic" })),
       hiddenColumnsField,
       coordinatesField,
+      markersField,
     ),
     titlesField,
   );
@@ -141,7 +144,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
     aggregateFields.drawingField.hidden = !isHistory;
     valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
     columnFields.hidden = isHistory || valueFields.hidden;
-    coordinatesField.hidden = view.value !== "map";
+    coordinatesField.hidden = markersField.hidden = view.value !== "map";
     actionFields.hidden = hiddenColumnsField.hidden = titlesField.hidden = isHistory || view.value !== "table";
   };
   const source = createSourceChoice(definition.history?.name, history => {

@@ -83,6 +83,7 @@ export class TileGrid {
     const { error, hasData, sparql } = tile.content;
     const viewerActions = [
       error && ["RefreshCw", "Try again", () => tile.restart()],
+      !tile.isEnlarged && ["Maximize", "Enlarge", () => tile.setEnlarged(true)],
       hasData && !error && ["Download", "Save as CSV", () => tile.downloadCsv()],
       sparql && [
         "SquareTerminal",

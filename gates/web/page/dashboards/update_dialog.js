@@ -1,10 +1,12 @@
-// The dialog in which the viewer reads and confirms the update of a row's button.
+// The dialogs in which the viewer reads and confirms the update of a row's button.
 //
 // The update's author may want a part of it to go unnoticed. So each character is visible and in its logical order,
 // line numbers tell a new line from a wrapped one, and the viewer cannot confirm text that has never been on screen.
 
+import { shortName } from "../rdf/term_view.js";
+import { plainValue } from "../rdf/terms.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { button, el } from "../ui/dom.js";
 import { formatNumber, limitText } from "../ui/format.js";
 
 const MAX_UPDATE_CHARACTERS = 50_000;
@@ -25,17 +27,13 @@ export async function confirmUpdate({ title, sparql, rowValues, mayRemember }) {
   const text = el("pre", { class: "whole-update", tabindex: 0 });
   for (const line of sparql.split(/\r\n?|\n/)) text.append(el("div", {}, revealCharacters(line)));
   const checkbox = el("input", { type: "checkbox" });
-  const terms = rowValues.flatMap(([heading, value]) => [
-    el("dt", {}, limitText(heading)),
-    el("dd", {}, revealCharacters(limitText(value))),
-  ]);
   const note = mayRemember
     ? "The button then sends each row's values unseen, including hidden columns. It asks again if the button, the tile or a choice above the tiles changes."
     : "This button asks each time, because a row's values could redirect its update.";
   const answer = confirmDialog({
     title: `Run “${title}”?`,
     content: [
-      el("dl", { class: "row-values" }, ...terms),
+      renderRowValues(rowValues),
       el("p", {}, "For this row, the button sends this update, with your rights:"),
       text,
       mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
@@ -47,10 +45,50 @@ export async function confirmUpdate({ title, sparql, rowValues, mayRemember }) {
     },
   });
   const hasBeenShown = trackScrolling(text);
-  // The second half of the double click that opened the dialog must not confirm it.
-  text.closest("form").addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
+  ignoreRepeatedClicks(text.closest("form"));
   const isConfirmed = await answer;
   return { isConfirmed, isRemembered: isConfirmed && checkbox.checked };
+}
+
+/** Ask whether to make the changes from `listRowChanges`. Return { isConfirmed, wantsUpdate }. */
+export async function confirmChanges({ title, changes, rowValues }) {
+  let wantsUpdate = false;
+  const showUpdate = event => {
+    if (isRepeatedClick(event)) return;
+    wantsUpdate = true;
+    list.closest("dialog").close();
+  };
+  const list = el("ul", { class: "row-changes muted" }, ...changes.map(renderChange));
+  const answer = confirmDialog({ title: `${title}?`, content: [renderRowValues(rowValues), list], action: "Confirm" });
+  const form = list.closest("form");
+  form.querySelector(".dialog-actions").prepend(button("Details", showUpdate, { class: "quiet show-update" }));
+  ignoreRepeatedClicks(form);
+  const isConfirmed = await answer;
+  return { isConfirmed, wantsUpdate };
+}
+
+/** Describe a change. The names come from IRIs, because other users can choose labels. */
+function renderChange({ isRemoval, subject, property, value }) {
+  const renderName = term => {
+    const name = term.type === "uri" ? shortName(term.value) : plainValue(term);
+    return el("bdi", { title: plainValue(term) }, revealCharacters(limitText(name)));
+  };
+  const statement = el("strong", {}, renderName(property), ...(value ? [": ", renderName(value)] : []));
+  const [verb, preposition] = isRemoval ? ["Removes ", " from "] : ["Adds ", " to "];
+  return el("li", {}, verb, statement, preposition, renderName(subject));
+}
+
+function renderRowValues(rowValues) {
+  const terms = rowValues.flatMap(([heading, value]) => [
+    el("dt", {}, limitText(heading)),
+    el("dd", {}, revealCharacters(limitText(value))),
+  ]);
+  return el("dl", { class: "row-values" }, ...terms);
+}
+
+/** Keep the second half of the double click that opened a dialog from confirming it. */
+function ignoreRepeatedClicks(form) {
+  form.addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
 }
 
 /** Render a text, with the code point in place of each invisible character. */

@@ -5,7 +5,7 @@ import { DrawingView, variableChoices } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { shortenText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
-import { button, el, pluralize } from "../ui/dom.js";
+import { el, pluralize } from "../ui/dom.js";
 import { Marks } from "./marks.js";
 import { COORDINATE_CHOICES, PlaceReader } from "./place_reader.js";
 
@@ -21,9 +21,10 @@ export class MapView extends DrawingView {
     this.reader = new PlaceReader();
     this.map = null;
     this.hasShownCounts = false;
+    this.offersDots = false;
     this.hasBeenBlank = false;
     this.frame = el("div", { class: "map-frame" });
-    this.legend = el("div", { class: "map-legend" });
+    this.legend = el("div", { class: "map-legend", on: { click: ({ target }) => this.onLegendClick(target) } });
     this.body.classList.add("map-view");
     this.body.append(this.frame, this.legend);
     import("./leaflet/place_map.js").then(
@@ -60,9 +61,18 @@ export class MapView extends DrawingView {
 
   showLegend(marks) {
     const entries = marks.renderLegend(this.hasShownCounts);
-    const showHelp = () => showDialog("Add streets", el("p", {}, STREETS_HELP));
-    if (this.hasBeenBlank) entries.push(button("Add streets", showHelp, { class: "add-streets" }));
+    const createButton = (text, attributes) => el("button", { type: "button", ...attributes }, text);
+    this.offersDots ||= this.hasShownCounts || marks.hasDots;
+    if (this.offersDots)
+      entries.unshift(createButton("Dots", { class: "dots-switch", "aria-pressed": String(marks.hasDots) }));
+    if (this.hasBeenBlank) entries.push(createButton("Add streets", { class: "add-streets" }));
     patchChildren(this.legend, entries);
+  }
+
+  /** Handle the legend's buttons. They have no listeners, because patching can turn one into the other. */
+  onLegendClick(target) {
+    if (target.matches(".dots-switch")) this.setOption("markers", this.options.markers === "dots" ? "" : "dots");
+    if (target.matches(".add-streets")) showDialog("Add streets", el("p", {}, STREETS_HELP));
   }
 
   /** Add entries to the legend. They stay, because a legend that changed with the zoom would resize the map each time. */

@@ -11,13 +11,18 @@ const MAX_UNIT_CHOICES = 50;
 const MAX_MARKER_CHARACTERS = 6;
 const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
 
+export const MARKER_CHOICES = [
+  ["", "Values"],
+  ["dots", "Dots"],
+];
+
 /** Names, values and colors of the places of one drawing. */
 export class Marks {
   /** Give each place its `value`. Those in the chosen unit also get a `level` from 0 to 1, and an exceeded `limit`. */
   constructor(places, variables, rows, options, textOf) {
     const columns = classifyColumns(variables, rows);
     const variable = columns.numbers.includes(options.value) ? options.value : columns.values[0];
-    Object.assign(this, { variables, options, textOf, columns, variable });
+    Object.assign(this, { variables, options, textOf, columns, variable, hasDots: options.markers === "dots" });
     this.unitVariable = columns.unitsByValue.get(variable);
     const unitOf = ({ row }) => row[this.unitVariable ?? columns.units[0]];
     for (const place of places) place.value = termToNumber(place.row[variable]);
@@ -110,6 +115,7 @@ export class Marks {
         ),
       ),
       explainsCounts &&
+        !this.hasDots &&
         (coloredPlaces.length
           ? entry(sample("several stacked colored", "×2"), "Group, colored by its mean")
           : entry(sample("several stacked", "×2"), "Group of places")),

@@ -12,6 +12,7 @@ import { paint, summarize } from "../marks.js";
 // Sizes in pixels, as in map.css.
 const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 10, 3];
 const MAX_DENSE_PLACES = 500; // with more places in view, markers keep twice the distance, which bounds their number
+const [DOT_SIZE, MIN_DOT_DISTANCE] = [16, 2]; // the size includes a transparent rim
 const MAX_LABELED_MARKERS = 150;
 const MIN_HEIGHT_FOR_LABEL = 56; // of a polygon, for a label below its marker
 const MIN_LABELED_SHARE = 0.75;
@@ -25,6 +26,8 @@ const ElementIcon = Icon.extend({
 });
 
 const measureMarker = characters => Math.max(MARKER_HEIGHT, characters * CHARACTER_WIDTH + MARKER_PADDING);
+const isBareOutline = ({ value, shape, position }) =>
+  value === null && shape.lines.length + shape.polygons.length > 0 && position === shape.anchors.at(-1);
 
 export class MarkerLayer {
   /** @param onSelect Called with the places of a marker that the user activates, its position and its button. */
@@ -44,19 +47,23 @@ export class MarkerLayer {
       place.isInView = contains(toPixel(place));
     }
     const spacing = findSpacing(places, marks);
-    const clusters = clusterPlaces(places, spacing, place => place.limit && place.isInView)
+    // Shapes without a value are the background, unless the map has nothing else.
+    const outlines = places.every(isBareOutline) ? [] : places.filter(isBareOutline);
+    const subjects = outlines.length ? places.filter(place => !isBareOutline(place)) : places;
+    const clusters = clusterPlaces(subjects, spacing, place => place.limit && place.isInView, outlines)
       .filter(({ seed }) => seed.isInView)
       .map(cluster => ({ ...cluster, summary: summarize(cluster.places) }));
     const namedClusters = clusters.filter(({ summary }) => summary.subject);
+    this.map.getContainer().classList.toggle("dots", marks.hasDots);
     this.showsCounts = namedClusters.length < clusters.length;
     marks.name(namedClusters.map(({ summary }) => summary.subject)).forEach(({ name }, index) => {
       namedClusters[index].name = name;
     });
     for (const cluster of clusters) {
       cluster.signs = cluster.summary.limits.map(({ sign }) => sign).join("");
-      [cluster.text, cluster.total = ""] = marks.formatMarker(cluster.places, cluster.summary);
+      [cluster.text, cluster.total = ""] = marks.hasDots ? [""] : marks.formatMarker(cluster.places, cluster.summary);
       const width = measureMarker(Math.max(cluster.signs.length + cluster.text.length, cluster.total.length - 2));
-      cluster.box = [...toPixel(cluster.seed), width, MARKER_HEIGHT];
+      cluster.box = [...toPixel(cluster.seed), ...(marks.hasDots ? [DOT_SIZE, DOT_SIZE] : [width, MARKER_HEIGHT])];
     }
     if (clusters.length <= MAX_LABELED_MARKERS) {
       for (const cluster of namedClusters) cluster.isFlat = this.isInFlatPolygon(cluster.seed);
@@ -124,11 +131,13 @@ export class MarkerLayer {
 
 /** Return the [width, height] that leaves room for the text of most markers. */
 function findSpacing(places, marks) {
+  const isDense = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES;
+  if (marks.hasDots) return isDense ? [DOT_SIZE, DOT_SIZE] : [MIN_DOT_DISTANCE, MIN_DOT_DISTANCE];
   const values = marks.coloredPlaces.length ? marks.extent : [];
   const signCount = marks.format.limits.length;
   // A count with two digits fits the smallest marker. A marker with a sign needs room for a total, such as "of 266".
   const characters = Math.max(signCount ? 3 : 2, ...values.map(value => marks.formatShortly(value).length));
-  const factor = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES ? 2 : 1;
+  const factor = isDense ? 2 : 1;
   return [factor * (measureMarker(characters + signCount) + GAP), factor * (MARKER_HEIGHT + GAP)];
 }
 
