@@ -276,7 +276,7 @@ class JournalReplayRequest:
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
     `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
     the update. With `is_rollback`, the delta takes back the change of that record. `time_ms` is the record's time, or 0
-    if that is unknown.
+    if that is unknown. With `follows_lost_records`, the journal has lost records that this broker has applied.
     """
 
     delta: QuadDelta
@@ -285,6 +285,7 @@ class JournalReplayRequest:
     origin_client_id: str = ""
     is_rollback: bool = False
     time_ms: int = 0
+    follows_lost_records: bool = False
 
 
 HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has no quads, but an edit of a history

@@ -73,9 +73,9 @@ class HistoryEditor:
         return self._run(HistoryEditFlows.list_edits)
 
     def undo(self, edit: str) -> int:
-        """Take back the edit with this ID, and return the number of restored points.
+        """Take back the edit with this ID, and return the number of restored or removed points.
 
-        For a backfill, this restores the points that were replaced. Those that were added stay.
+        For a backfill, this restores the points that were replaced, and removes those that were added.
         """
         return self._run(lambda flows: flows.undo(edit))
 
@@ -103,5 +103,5 @@ class AsyncHistoryEditor:
         return await self._run(HistoryEditFlows.list_edits)
 
     async def undo(self, edit: str) -> int:
-        """Take back an edit, and return the number of restored points. See `HistoryEditor.undo`."""
+        """Take back an edit, and return the number of restored or removed points. See `HistoryEditor.undo`."""
         return await self._run(lambda flows: flows.undo(edit))

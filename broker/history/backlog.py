@@ -34,6 +34,7 @@ class Backlog:
         present_rows: The rows with which to reconcile the file, if it needs that.
         has_gap: Whether the journal does not continue where the file ends, so that the changes are of no use.
         missing_period: The period of that gap, or the one before a new file on a shared journal.
+        lost_after_ms: See `Change.lost_after_ms`.
         doubtful_period: The period in which the earlier query gave no point, and whose records are gone.
         is_decided: Set when the new settings are either in force or refused.
         is_refused: Whether the new settings are refused, so that the file must not get the backlog.
@@ -48,6 +49,7 @@ class Backlog:
     present_rows: PresentRows | None = None
     has_gap: bool = False
     missing_period: Period | None = None
+    lost_after_ms: int | None = None
     doubtful_period: Period | None = None
     is_decided: threading.Event = field(default_factory=threading.Event)
     is_refused: bool = False
@@ -101,4 +103,7 @@ class Backlog:
         period = self.missing_period
         if period is not None and self.definition.time_index is None:  # it ends with the present values
             period = period._replace(end_us=min(period.end_us or 0, time_ms * 1000))
-        file.append([Change(time_ms, missing_period=period, present_rows=rows, position=self.end)], self.end)
+        change = Change(
+            time_ms, missing_period=period, lost_after_ms=self.lost_after_ms, present_rows=rows, position=self.end
+        )
+        file.append([change], self.end)

@@ -16,7 +16,7 @@ from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.broker.store.embedded import EmbeddedStore
 
 from .backlog import Backlog
-from .change import Change
+from .change import Change, find_start_of_loss
 from .edits import Edit
 from .file import HistoryFile
 from .points import Period, Position
@@ -112,6 +112,8 @@ class CatchUp:
         if is_changed and file.fingerprint:
             log.warning("history %s has a new query, key, value or time; its earlier points remain", self._name)
         if not self._is_in_journal(start):
+            if self._source.is_shared:
+                backlog.lost_after_ms = find_start_of_loss(start.time_ms, self._end.time_ms)
             self._note_lost_records(
                 start, f"the journal no longer has the record {start.sequence} that the history has reached"
             )

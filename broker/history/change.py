@@ -27,6 +27,7 @@ class Change:
         displaced_points: The points of the readings that the dataset has not got, because it has newer ones.
         is_append_only: Whether the client may only append, so that its rows replace no point.
         missing_period: A period whose points are unknown, which the file must note as missing.
+        lost_after_ms: The time after which a shared journal may have lost records that the file has applied.
         needs_reconciliation: Whether the changed rows are unknown, so that the next start must reconcile the file.
         present_rows: All rows of the query after the record, with which the file is to be reconciled.
         edit: The edit that the record carries.
@@ -40,6 +41,7 @@ class Change:
     displaced_points: Sequence[KeyedPoint] = ()
     is_append_only: bool = False
     missing_period: Period | None = None
+    lost_after_ms: int | None = None
     needs_reconciliation: bool = False
     present_rows: PresentRows | None = None
     edit: Edit | None = None
@@ -50,6 +52,11 @@ class Change:
     def has_points(self) -> bool:
         """Whether the record adds or removes a point."""
         return bool(self.points or self.removed_points or self.displaced_points)
+
+
+def find_start_of_loss(file_time_ms: int, journal_time_ms: int) -> int:
+    """Return `Change.lost_after_ms`, given the times of the last records. It is 0 if the journal has newer ones."""
+    return journal_time_ms if journal_time_ms < file_time_ms else 0
 
 
 def estimate_bytes(change: Change) -> int:

@@ -3,6 +3,7 @@
 The table `edits` has a row for each edit. Its `number` is local to the file, whereas its `id` is the same on all
 brokers. The table `edited_points` keeps the points that an edit has removed or replaced, so that the edit can be undone
 for `UNDO_DAYS`. A row whose `type` is NULL stands for a point that a rename has created, and that an undo deletes.
+A backfill can add millions of points, so `added_points` keeps those in the compressed form of its records.
 
 In a history without `time`, the newest point of a key for which the query has rows is the *present point*: its value is
 the one in the dataset. No edit changes that point or puts another one after it.
@@ -13,19 +14,22 @@ from __future__ import annotations
 import json
 import logging
 import sqlite3
+import zlib
 from bisect import bisect_left
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from triplewire.broker.errors import MalformedRequest, NotFound
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 
-from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_part
+from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_part, encode_backfill_parts
 from .point_reader import Point
 from .point_store import PointStore, insert_rows
-from .points import MAX_TIME_US
+from .points import MAX_TIME_US, NO_VALUE_TYPE, Period
 from .series import SeriesTable
+from .tombstones import Tombstones
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -39,7 +43,13 @@ _TO_DELETE = (
     "AND (:above IS NULL OR number > :above) AND (:below IS NULL OR number < :below)"
 )
 _OF_OLD_KEY = "FROM merged_points WHERE series = :old AND time < :old_end"
-_TO_MOVE = "FROM merged_points AS moved WHERE series = :old AND time < :new_end"
+# The removal of the old key does not end a value that the new key has at that time.
+_TO_MOVE = (
+    f"FROM merged_points AS moved WHERE series = :old AND time < :new_end AND (type != {NO_VALUE_TYPE} OR "  # noqa: S608
+    "coalesce((SELECT type FROM merged_points WHERE series = :new AND time < moved.time ORDER BY time DESC LIMIT 1), "
+    f"{NO_VALUE_TYPE}) = {NO_VALUE_TYPE})"
+)
+_DELETE_ADDED_SQL = "DELETE FROM merged_points WHERE series = ? AND time = ? AND type = ? AND number IS ? AND text IS ?"
 _TO_UNDO = "FROM edited_points WHERE series = :series AND edit = :edit AND time < :end"
 _DELETE_MOVED_SQL = (
     "DELETE FROM merged_points AS point WHERE series = :series AND EXISTS "  # noqa: S608 - only constants
@@ -95,9 +105,9 @@ class Editing:
             case EditKind.RENAME:
                 counts = self._rename(number, arguments)
             case EditKind.BACKFILL:
-                counts = self._backfill(number, arguments, MAX_TIME_US if edit.has_time else time_ms * 1000)
+                counts = self._backfill(number, edit, arguments, MAX_TIME_US if edit.has_time else time_ms * 1000)
             case EditKind.UNDO:
-                counts = self._undo(arguments["edit"], time_ms)
+                counts = self._undo(arguments["edit"], time_ms, removes_added=arguments.get("removes_added", False))
         new_totals = Counter(json.loads(totals))
         new_totals.update(counts)
         execute("UPDATE edits SET counts = ? WHERE number = ?", (json.dumps(new_totals), number))
@@ -151,8 +161,9 @@ class Editing:
             execute(f"DELETE {_OF_OLD_KEY}", names)
         return {"moved": moved_count, "dropped": total_count - moved_count}
 
-    def _backfill(self, number: int, part: list[Any], end_us: int) -> dict[str, int]:
+    def _backfill(self, number: int, edit: Edit, part: list[Any], end_us: int) -> dict[str, int]:
         counts = {"stored": 0, "replaced": 0, "skipped": 0}
+        added_points: list[tuple[str, list[Point]]] = []
         for key, all_points in decode_backfill_part(part):
             series = self.series.find_or_add(key)
             present_point = self._find_present_point(series)
@@ -162,11 +173,19 @@ class Editing:
             counts["stored"] += stored_count
             counts["skipped"] += len(all_points) - stored_count
             if points:
-                counts["replaced"] += self._replace_points(number, series, points)
+                replaced_count, new_points = self._replace_points(number, series, points)
+                counts["replaced"] += replaced_count
+                added_points.append((key, new_points))
+        texts = [edit.arguments]
+        if sum(len(points) for _, points in added_points) < counts["stored"] + counts["skipped"]:
+            values_by_key = {key: {point[0]: point[1:] for point in points} for key, points in added_points}
+            texts = list(encode_backfill_parts(values_by_key))
+        rows = [(edit.id, zlib.compress(text.encode(), level=1)) for text in texts]
+        insert_rows(self.database, "INSERT INTO added_points", rows)
         return counts
 
-    def _replace_points(self, number: int, series: int, points: list[Point]) -> int:
-        """Store points that are ordered by time, and return how many of them replace another value."""
+    def _replace_points(self, number: int, series: int, points: list[Point]) -> tuple[int, list[Point]]:
+        """Store points that are ordered by time. Return how many replace another value, and those with a new time."""
         old_points = []
         # The stored points between the new ones can be any number, so look up only the new times.
         if self.points.reader.find_first_time(series, points[0][0], points[-1][0] + 1) is not None:
@@ -180,9 +199,11 @@ class Editing:
         insert_rows(self.database, "INSERT OR IGNORE INTO edited_points", replaced_rows)
         rows = [(series, *point) for point in points if point not in unchanged_points]
         insert_rows(self.database, "REPLACE INTO merged_points", rows)
-        return len(replaced_rows)
+        old_times = {point[0] for point in old_points}
+        return len(replaced_rows), [point for point in points if point[0] not in old_times] if old_times else points
 
-    def _undo(self, edit_id: str, time_ms: int) -> dict[str, int]:
+    def _undo(self, edit_id: str, time_ms: int, *, removes_added: bool) -> dict[str, int]:
+        """Undo an edit. The records of version 0.4.0 lack `removes_added`, and keep the points of a backfill."""
         execute = self.database.execute
         row = execute(
             "SELECT number, kind FROM edits WHERE id = ? AND kind != 'undo' AND time_ms >= ?",
@@ -201,13 +222,48 @@ class Editing:
                 f"{insert} INTO merged_points SELECT series, time, type, number, text {_TO_UNDO} AND type NOT NULL",
                 names,
             ).rowcount
+        counts = {"restored": count}
+        if kind == EditKind.BACKFILL and removes_added:
+            counts["removed"] = self._remove_added_points(edit_id)
         self._forget(number)
-        return {"restored": count}
+        return counts
 
-    def forget_old_edits(self, cutoff_ms: int) -> None:
+    def _read_added_points(self, edit_id: str) -> Iterator[tuple[str, list[Point]]]:
+        sql = "SELECT points FROM added_points WHERE edit_id = ?"
+        for (compressed,) in self.database.execute(sql, (edit_id,)).fetchall():
+            yield from decode_backfill_part(json.loads(zlib.decompress(compressed)))
+
+    def _remove_added_points(self, edit_id: str) -> int:
+        """Delete the points that a backfill has added, unless they have changed since, and return their number."""
+        count = 0
+        for key, points in self._read_added_points(edit_id):
+            if (series := self.series.find(key)) is not None:
+                end_us = self._find_editable_end(series)
+                rows = [(series, *point) for point in points if point[0] < end_us]
+                count += self.database.executemany(_DELETE_ADDED_SQL, rows).rowcount
+                if self.points.reader.find_time_span(series) is None:
+                    self.series.delete_if_unused(series, key)
+        return count
+
+    def list_edited_periods(self, after_ms: int) -> Iterator[Period]:
+        """Yield the period of the changed points for each edit after a time that can still be undone."""
+        execute = self.database.execute
+        for number, edit_id in execute("SELECT number, id FROM edits WHERE time_ms > ?", (after_ms,)).fetchall():
+            span = execute("SELECT min(time), max(time) FROM edited_points WHERE edit = ?", (number,)).fetchone()
+            times = [time_us for time_us in span if time_us is not None]
+            for _, points in self._read_added_points(edit_id):
+                times += (points[0][0], points[-1][0])
+            if times:
+                yield Period(min(times), max(times) + 1)
+
+    def forget_old_edits(self, cutoff_ms: int, *, has_time: bool) -> None:
         """Delete what is kept to undo the edits from before a time."""
         for (number,) in self.database.execute("SELECT number FROM edits WHERE time_ms < ?", (cutoff_ms,)).fetchall():
+            if has_time:
+                Tombstones(self.database).add_for_edit(number)
             self._forget(number)
+        # This also covers the edits that were undone, or that an older version has forgotten.
+        self.database.execute("DELETE FROM added_points WHERE edit_id NOT IN (SELECT id FROM edits)")
 
     def _forget(self, number: int) -> None:
         execute = self.database.execute

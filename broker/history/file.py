@@ -32,6 +32,7 @@ from .recent_points import RecentPoints
 from .recording import Recording
 from .schema import MAX_WAL_BYTES, connect_for_writing, convert_to_closed_format, convert_to_open_format
 from .series import SeriesTable
+from .tombstones import Tombstones
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -206,6 +207,8 @@ class HistoryFile:
     def _apply_change(self, change: Change, recording: Recording, effects: _Effects) -> None:
         if change.missing_period is not None:
             self._database.execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
+        if change.lost_after_ms is not None:
+            self._note_lost_edits(change.lost_after_ms, recording.points)
         if change.needs_reconciliation:
             self._state.fingerprint = ""
         if change.edit is not None:
@@ -223,6 +226,16 @@ class HistoryFile:
             stamp_us = self._advance_stamp(change.time_ms, recording.points, effects)
             effects.rows += recording.record(change, stamp_us)
             self._state.last_point = LastPoint(change.position, stamp_us)
+
+    def _note_lost_edits(self, after_ms: int, points: PointStore) -> None:
+        """Mark the periods of the edits after a time as missing, because the other brokers may lack those edits."""
+        if periods := set(Editing(self._database, self._series, points).list_edited_periods(after_ms)):
+            self._database.executemany("INSERT INTO missing SELECT ?, ? EXCEPT SELECT * FROM missing", periods)
+            log.warning(
+                "%s has edits that the journal may have lost, so its past may differ from the leader's; "
+                "their periods count as missing until you replace the file with a copy of the leader's",
+                self.path,
+            )
 
     def _apply_edit(self, edit: Edit, change: Change, points: PointStore) -> EditOutcome:
         try:
@@ -307,12 +320,13 @@ class HistoryFile:
                 if points.reader.find_time_span(series) is None:
                     self._series.delete_if_unused(series, key)
             execute("DELETE FROM missing WHERE end_time <= ?", (cutoff_us,))
+            Tombstones(self._database).delete_before(cutoff_us)
             return count, next_series
 
     def forget_old_edits(self, cutoff_ms: int) -> None:
         """Delete what is kept to undo the edits from before a time."""
         with self._transaction(may_defer=True) as points:
-            Editing(self._database, self._series, points).forget_old_edits(cutoff_ms)
+            Editing(self._database, self._series, points).forget_old_edits(cutoff_ms, has_time=self._has_time)
 
     # --- the connection -----------------------------------------------------------------------------------------
 

@@ -18,9 +18,10 @@ same steps as a scan of the whole series. That is why days add up to their month
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import compress, count, pairwise
-from operator import lt, sub
+from operator import countOf, itemgetter, lt, sub
 from typing import NamedTuple
 
 from .number_reader import NumberReader, Reading
@@ -37,6 +38,8 @@ _NEARBY_READINGS = 60
 # A jump covers at least this share of the fall. Where a reset is plausible, it is also this many usual rises.
 _MIN_JUMP_SHARE = 0.25
 _MIN_JUMP_RISES = 2
+# Rises below this share of the fall need no comparison with the usual rise.
+_MAX_SMOOTH_RISE_SHARE = 0.06
 # A sag is a further fall by at least this share of the first one, and by less than half of the reading.
 _MIN_SAG_SHARE = 0.05
 _MAX_RISES_PER_SAG = 4
@@ -94,18 +97,17 @@ def read_steps(
 
 def _include_possible_dropout(reader: NumberReader, series_id: int, reading: Reading) -> list[Reading]:
     """Return the readings up to `reading`, from before any dropout that it may be a part of."""
-    time_us, number = reading
     if not reader.follows_greater_or_zero(series_id, reading, _MAX_DROPOUT_READINGS + 1):
         return [reading]
-    readings, nonzero_count = [reading], 0
-    while nonzero_count <= _MAX_DROPOUT_READINGS and len(readings) <= _MAX_DROPOUT_READINGS_WITH_ZEROS:
-        earlier = reader.list_last(series_id, time_us, _MAX_DROPOUT_READINGS + 1)
-        if not earlier:
-            break
+    readings, zero_count = [reading], 0
+    while (lacking_count := _MAX_DROPOUT_READINGS + 2 + zero_count - len(readings)) > 0:
+        earlier = reader.list_last(series_id, readings[0][0], lacking_count + zero_count)
         readings[:0] = earlier
-        nonzero_count += sum(1 for _, other in earlier if other)
-        time_us = earlier[0][0]
-    return readings[next((index for index, (_, other) in enumerate(readings) if other > number), -1) :]
+        if not earlier or len(readings) > _MAX_DROPOUT_READINGS_WITH_ZEROS:
+            break
+        zero_count += countOf(map(itemgetter(1), earlier), 0)
+    # Any earlier dropout has ended by the highest reading.
+    return readings[bisect_left(readings, max(reversed(readings), key=itemgetter(1))) :]
 
 
 def _wavers(numbers: list[float], depth: float) -> bool:
@@ -169,6 +171,19 @@ class _Window:
     def _is_deep(self, fall: int) -> bool:
         return 0 <= self.numbers[fall] < self.numbers[fall - 1] * _RESET_RATIO
 
+    def _counts_back_smoothly(self, fall: int) -> bool:
+        """Check whether the meter makes up half of a fall in tiny rises, without falling again."""
+        numbers = self.numbers
+        number = numbers[fall]
+        depth = numbers[fall - 1] - number
+        halfway, max_rise = number + depth / 2, depth * _MAX_SMOOTH_RISE_SHARE
+        for index in range(fall + 1, fall + _MAX_DROPOUT_READINGS):
+            if (index == len(numbers) and not self._load(index)) or not 0 <= numbers[index] - number < max_rise:
+                break
+            if (number := numbers[index]) >= halfway:
+                return True
+        return False
+
     def _find_return(self, fall: int) -> int | None:
         """Return the index at which the meter has its earlier reading again, or None if that takes too long."""
         numbers, level, nonzero_count = self.numbers, self.numbers[fall - 1], 0
@@ -182,7 +197,7 @@ class _Window:
 
     def _find_end_of_dropout(self, fall: int) -> int | None:
         """Return the index of the meter's return, or None unless jumps make up more than half of the way back."""
-        end = self._find_return(fall)
+        end = None if self._counts_back_smoothly(fall) else self._find_return(fall)
         if end is None or (end == fall + 1 and not self._is_deep(fall)):
             return end
         times, numbers, level = self.times, self.numbers, self.numbers[fall - 1]
@@ -209,8 +224,9 @@ class _Window:
         # A logger that averages its samples has a reading halfway down. Only the last of such falls is the reset.
         if self._load(fall + 1) and self._is_deep(fall + 1) and self._find_end_of_dropout(fall + 1) is None:
             return 0.0, 0
-        if not (number := self.numbers[fall]):
-            return 0.0, 1
+        number = self.numbers[fall]
+        if not number or (self._load(fall + 1) and number <= _IMPOSSIBLE_RISES * (self.numbers[fall + 1] - number)):
+            return number, 1
         usual_rise = self._find_usual_rise(fall, fall).scale(self.times[fall] - self.times[fall - 1])
         return 0.0 if 0 < _IMPOSSIBLE_RISES * usual_rise < number else number, 1
 

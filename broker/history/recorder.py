@@ -22,7 +22,7 @@ from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 
-from .change import Change
+from .change import Change, find_start_of_loss
 from .edits import Edit
 from .file import HistoryFile
 from .history import History, locate_history_file
@@ -168,12 +168,14 @@ class HistoryRecorder:
             is_unchanged = request.sequence_number == self._committed_sequence and not request.delta
             self._committed_sequence = request.sequence_number
         if request.allows_sequence_gap:
-            if is_unchanged:
+            if is_unchanged and not request.follows_lost_records:
                 return
             for history in changes:
                 change = changes[history] = changes[history] or Change(time_ms)
                 last_ms = history.writer.position.time_ms
                 change.missing_period = Period.between_records(min(last_ms, time_ms), time_ms)
+                if request.follows_lost_records:
+                    change.lost_after_ms = find_start_of_loss(last_ms, time_ms)
         self._add_changes(Position(request.sequence_number, request.time_ms), changes)
 
     def _compute_changes(self, delta: QuadDelta, origin: str, time_ms: int) -> _Changes:

@@ -14,6 +14,7 @@ from .point_store import PointRow, PointStore
 from .points import MAX_TIME_US, NO_VALUE, Value
 from .present_rows import PresentRows
 from .series import SeriesTable
+from .tombstones import Tombstones
 
 
 @dataclass(slots=True)
@@ -100,11 +101,14 @@ class Recording:
     def reconcile(self, present_rows: PresentRows, stamp_us: int, *, has_time: bool) -> int:
         """Make the points, row counts and competing values agree with the rows. Return the number of stored points.
 
-        In a history with `time`, a point stays as an edit has left it, but only while `edited_points` lists that point.
+        In a history with `time`, a point stays as an edit has left it. The exception is a row that has got
+        another value in records that the file has missed.
         """
         count = 0
         self.database.execute("UPDATE series SET row_count = 0 WHERE row_count")
         self.competing_values.clear()
+        tombstones = Tombstones(self.database)
+        has_edits = tombstones.has_edited_points()
         for key, time_us, values in present_rows:
             series = self.series.find_or_add(key)
             if time_us is None:
@@ -113,17 +117,15 @@ class Recording:
             else:
                 current = self._find_value(series, time_us)
                 is_outdated = current is None or (present_rows.replaces_points and current not in values)
-                is_outdated = is_outdated and not self._was_edited(series, time_us)
+                if is_outdated and has_edits:
+                    edited_values = values if present_rows.replaces_points else None
+                    is_outdated = not tombstones.was_edited(key, time_us, edited_values)
             if len(set(values) if has_time else values) > 1:
                 self.competing_values.update(series, time_us, None, values, ())
             if is_outdated:
                 self.points.add((series, stamp_us if time_us is None else time_us, *values[-1]))
                 count += 1
         return count if has_time else count + self._end_values_without_rows(stamp_us)
-
-    def _was_edited(self, series: int, time_us: int) -> bool:
-        sql = "SELECT 1 FROM edited_points WHERE series = ? AND time = ?"
-        return self.database.execute(sql, (series, time_us)).fetchone() is not None
 
     def _end_values_without_rows(self, stamp_us: int) -> int:
         """Store a removal for each key that still has a value but no row, and return the number of those keys."""

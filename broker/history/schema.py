@@ -74,6 +74,14 @@ CREATE TABLE IF NOT EXISTS edited_points (
     PRIMARY KEY (edit, series, time)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS edited_points_by_point ON edited_points (series, time);
+CREATE TABLE IF NOT EXISTS added_points (edit_id TEXT, points BLOB);
+CREATE INDEX IF NOT EXISTS added_points_by_edit ON added_points (edit_id);
+CREATE TABLE IF NOT EXISTS tombstones (
+    time INTEGER,
+    key_hash INTEGER,
+    value_hash INTEGER,
+    PRIMARY KEY (time, key_hash, value_hash)
+) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS last_point (
     id INTEGER PRIMARY KEY,
     sequence INTEGER,

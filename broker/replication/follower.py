@@ -99,6 +99,7 @@ class _FetchedDataset:
     quad_count: int
     last_sequence_number: int
     journal_epoch_id: str
+    snapshot_sequence_number: int
     last_record_time_ms: int = 0  # unknown if no record follows the snapshot
 
 
@@ -303,9 +304,15 @@ class Follower:
     async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:
         fetched = await self._fetch_dataset()
         delta = await asyncio.to_thread(diff_stores, self._dataset.store, fetched.store)
+        # The leader keeps all records after its snapshot. If it cannot continue from one, it has been restored.
+        is_restored = fetched.snapshot_sequence_number <= self.replication_state.applied_sequence_number
         await scheduler.enqueue_replicated_delta(
             JournalReplayRequest(
-                delta, fetched.last_sequence_number, allows_sequence_gap=True, time_ms=fetched.last_record_time_ms
+                delta,
+                fetched.last_sequence_number,
+                allows_sequence_gap=True,
+                time_ms=fetched.last_record_time_ms,
+                follows_lost_records=is_restored,
             )
         )
         self._reset_replication_position(fetched)
@@ -330,7 +337,7 @@ class Follower:
     async def _fetch_dataset(self) -> _FetchedDataset:
         """Fetch the leader's current dataset: a snapshot, with the later records applied to it."""
         header, store = await self._download_snapshot()
-        fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch)
+        fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch, header.sequence)
         async with self._open_record_feed(header.epoch, header.sequence) as response:
             parser = JournalFeedParser(self._config.record_bytes)
             oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)

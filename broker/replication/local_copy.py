@@ -51,7 +51,13 @@ class LocalCopy:
         sequence = content.position.sequence
         delta = await asyncio.to_thread(diff_stores, self.store.dataset.store, content.store)
         await self._enqueue(
-            JournalReplayRequest(delta, sequence, allows_sequence_gap=True, time_ms=content.last_record_time_ms)
+            JournalReplayRequest(
+                delta,
+                sequence,
+                allows_sequence_gap=True,
+                time_ms=content.last_record_time_ms,
+                follows_lost_records=sequence < self.position.sequence,
+            )
         )
         if content.position.generation != self.position.generation:
             # Requests whose records are lost count as not applied.

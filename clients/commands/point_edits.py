@@ -79,8 +79,10 @@ class EditOptions:
         elif self.edits:
             rows = [(e.edit, e.kind, to_lexical_form(e.time, None)[0], str(e.points)) for e in editor.edits()]
             print_table(("edit", "kind", "time", "points"), rows)
+        backfills = {entry.edit for entry in editor.edits() if entry.kind == "backfill"} if self.undo else set()
         for edit in self.undo:
-            print(f"{format_count(editor.undo(edit), 'point')} restored")
+            outcome = "restored or removed" if edit in backfills else "restored"
+            print(f"{format_count(editor.undo(edit), 'point')} {outcome}")
 
     def _delete(self, editor: HistoryEditor, name: str, options: DeletionOptions) -> None:
         plan = editor.delete(dry_run=True, **options)

@@ -71,7 +71,7 @@ class Backfill:
         expired: The number of points that were not stored, because they are older than the history's `max_age`.
         skipped: The number of points that a history without `time` did not store, because they are in the future or
             not before their key's present value.
-        edits: The IDs for `undo` of the requests that replaced points, oldest first.
+        edits: The IDs for `undo` of the requests that stored points, oldest first.
     """
 
     stored: int = 0
@@ -153,9 +153,9 @@ class HistoryEditFlows:
         return self._request(call, lambda reply: Rename(reply["moved"], reply["dropped"], reply["edit"]))
 
     def undo(self, edit: str) -> HttpFlow[int]:
-        """Take back an edit, and return the number of restored points."""
+        """Take back an edit, and return the number of restored or removed points."""
         call = HttpRequestStep("POST", f"{self._url}/undo", (("edit", edit),))
-        return self._request(call, lambda reply: int(reply["restored"]))
+        return self._request(call, lambda reply: int(reply["restored"] + reply.get("removed", 0)))
 
     def list_edits(self) -> HttpFlow[list[HistoryEdit]]:
         """Fetch the edits that can be undone."""
@@ -195,5 +195,5 @@ def _decode_edit(member: Any) -> HistoryEdit:
 
 
 def _decode_backfill(reply: Any) -> Backfill:
-    edits = (reply["edit"],) if reply["replaced"] else ()
+    edits = (reply["edit"],) if reply["stored"] else ()
     return Backfill(reply["stored"], reply["replaced"], reply["expired"], reply["skipped"], edits)

@@ -9,7 +9,7 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat
@@ -27,6 +27,8 @@ from triplewire.broker.history.points import (
 )
 from triplewire.broker.model import Term
 from triplewire.broker.namespaces import XSD
+
+from .csv_terms import StoredTerms
 
 MAX_BACKFILL_ROWS = 100_000
 _ROWS_PER_PAUSE = 100  # a thread that waits for the GIL otherwise gets it only every few milliseconds
@@ -46,15 +48,17 @@ class BackfillParser:
         self._has_time = has_time
         self._is_csv = is_csv
 
-    def parse(self, body: bytes) -> dict[str, dict[int, Value]]:
+    def parse(self, body: bytes, stored_terms: StoredTerms | None = None) -> dict[str, dict[int, Value]]:
         """Return the values by key and time. Of two rows for one key and time, the last one stays.
+
+        With `stored_terms`, cells of CSV get the datatypes that the history has for them, instead of guessed ones.
 
         Raises:
             MalformedRequest: A line is invalid. The message has its number.
             RequestTooLarge: There are too many rows.
         """
         values_by_key: dict[str, dict[int, Value]] = defaultdict(dict)
-        parse_key = lru_cache(_MAX_CACHED_CELLS)(self._parse_key)
+        parse_key = lru_cache(_MAX_CACHED_CELLS)(partial(self._parse_key, stored_terms))
         parse_time_cell = lru_cache(_MAX_CACHED_CELLS)(self._parse_time)
         parse_value = lru_cache(_MAX_CACHED_CELLS)(self._parse_value)
         line_number = 0
@@ -70,7 +74,11 @@ class BackfillParser:
             arrange = self._parse_header(next(rows, [""]))
             for count, row in enumerate(rows, 1):
                 *key_cells, time_cell, value_cell = arrange(row)
-                values_by_key[parse_key(*key_cells)][parse_time_cell(time_cell)] = parse_value(value_cell)
+                time_us = parse_time_cell(time_cell)
+                if stored_terms is not None and (point := stored_terms.find_point(key_cells, time_us, value_cell)):
+                    values_by_key[point[0]][time_us] = point[1]
+                else:
+                    values_by_key[parse_key(*key_cells)][time_us] = parse_value(value_cell)
                 if not count % _ROWS_PER_PAUSE:
                     time.sleep(0)
                 if count > MAX_BACKFILL_ROWS:
@@ -96,8 +104,9 @@ class BackfillParser:
 
         return arrange
 
-    def _parse_key(self, *cells: str) -> str:
-        return "\t".join(str(self._parse_term(cell, "key")) for cell in cells)
+    def _parse_key(self, stored_terms: StoredTerms | None, *cells: str) -> str:
+        terms = [self._parse_term(cell, "key") for cell in cells]
+        return "\t".join(map(str, terms)) if stored_terms is None else stored_terms.choose_key(cells, terms)
 
     def _parse_time(self, cell: str) -> int:
         time_us = parse_time(cell[1 : -len(_DATETIME_SUFFIX)] if cell.endswith(_DATETIME_SUFFIX) else cell)

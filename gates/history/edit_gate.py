@@ -8,6 +8,7 @@ history has applied the record. A dry run bypasses the journal, and goes directl
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import secrets
 from collections import Counter
@@ -29,7 +30,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.history.edit_list import list_edits
 from triplewire.broker.history.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
 from triplewire.broker.history.history import History
-from triplewire.broker.history.reading import ReadDeadline
+from triplewire.broker.history.reading import ReadDeadline, open_snapshot
 from triplewire.broker.model import HistoryEditRequest
 from triplewire.broker.rights import GraphSet, Rights, Scope
 from triplewire.gates.http.request import HttpRequest
@@ -38,6 +39,7 @@ from triplewire.gates.http.router import HttpPathHandler
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .backfill_rows import BackfillParser
+from .csv_terms import StoredTerms
 from .edit_requests import parse_dry_run, plan_deletion, plan_rename, refuse_unknown_parameters
 from .paths import HISTORY_URL_PATH
 
@@ -132,7 +134,7 @@ class HistoryEditGate:
             raise MalformedRequest(
                 f"the parameter edit is missing; see {HISTORY_URL_PATH}/{history.definition.name}/edits"
             )
-        arguments = encode_arguments({"edit": edit_id})
+        arguments = encode_arguments({"edit": edit_id, "removes_added": True})
         return await self._apply(history, _create_edit(history, request.client_access.rights, EditKind.UNDO, arguments))
 
     async def _list_edits(self, _request: HttpRequest, history: History) -> dict[str, Any]:
@@ -194,7 +196,9 @@ def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[l
     """Return the arguments of a backfill's records, and the number of points that `max_age` would delete at once."""
     definition = history.definition
     has_time = definition.time_index is not None
-    values_by_key = BackfillParser(definition.key_columns, has_time=has_time, is_csv=is_csv).parse(body)
+    parser = BackfillParser(definition.key_columns, has_time=has_time, is_csv=is_csv)
+    with open_snapshot(history, ReadDeadline(_OUTCOME_TIMEOUT_S)) if is_csv else contextlib.nullcontext() as snapshot:
+        values_by_key = parser.parse(body, None if snapshot is None else StoredTerms(snapshot))
     expired_count = 0
     if has_time and (max_age_us := history.writer.max_age_us):  # without `time`, an old value may still hold
         cutoff_us = history.clock.read_ns() // 1000 - max_age_us

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -39,6 +40,7 @@ from .paths import read_history_name
 
 _MAX_PERIODS_IN_HEADER = 20  # proxies limit the size of headers
 _NO_STORE_HEADER = ("Cache-Control", "no-store")
+_IRI_WITH_COMMA_PATTERN = re.compile(r"(?<=[\t\n])<([^>,]*,[^>]*)>")
 
 
 class HistoryGate:
@@ -133,8 +135,11 @@ def _read_rows(
         headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))
     if page.missing_periods:
         headers.append((MISSING_PERIODS_HEADER, _format_periods(page.missing_periods)))
+    tsv = page.tsv
+    if format_.oxigraph_format == QueryResultsFormat.CSV and "," in tsv:  # Oxigraph quotes a comma only in a literal
+        tsv = _IRI_WITH_COMMA_PATTERN.sub(r'"\1"', tsv)
     # Oxigraph's writers make each format the same as that of a query.
-    solutions = parse_query_results(page.tsv, format=QueryResultsFormat.TSV)
+    solutions = parse_query_results(tsv, format=QueryResultsFormat.TSV)
     assert isinstance(solutions, QuerySolutions)
     assert isinstance(format_.oxigraph_format, QueryResultsFormat)
     body = escape_carriage_returns(solutions.serialize(format=format_.oxigraph_format) or b"", format_.oxigraph_format)

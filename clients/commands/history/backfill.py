@@ -83,6 +83,6 @@ class HistoryDestination:
                 options = "--edits"
             lines.append(
                 f"{result.replaced:,} of them replaced other values; "
-                f"to restore those: triplewire points {self.name} {options}"
+                f"to undo the import: triplewire points {self.name} {options}"
             )
         return lines + [f"warning: {omission}" for omission in result.describe_omissions()]

@@ -43,6 +43,8 @@ def define(changes):
         ("query", "SELECT DISTINCT ?s ?v { ?x <a:p> ?s ; <a:q> ?v }"),
         ("query", "SELECT * { ?s <a:p> ?v } LIMIT 5"),
         ("query", "SELECT * { ?s <a:p> ?v } ORDER BY ?v"),
+        ("max_hold", "P1M"),
+        ("max_hold", "1h"),  # without `time`
     ],
 )
 def test_invalid_setting_is_named(setting, value):

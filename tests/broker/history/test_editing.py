@@ -12,13 +12,25 @@ import pandas as pd
 import pytest
 from support.following import wait_until_caught_up
 from support.running import free_port
-from support.value_histories import EX, OBSERVATIONS, backfill, edit, history_arguments, observe, read_points, update
+from support.value_histories import (
+    EX,
+    OBSERVATIONS,
+    backfill,
+    edit,
+    get_history,
+    history_arguments,
+    observe,
+    read_points,
+    update,
+)
+from support.waiting import wait_until
 
 from triplewire.broker.errors import Conflict, Forbidden, NotFound
 from triplewire.broker.history.change import Change
 from triplewire.broker.history.edits import UNDO_DAYS, Edit, EditKind, encode_backfill_parts
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position
+from triplewire.broker.history.present_rows import PresentRows
 from triplewire.clients import cli
 
 SENSORS = "abcd"
@@ -63,7 +75,7 @@ class Model:
         new = new[self.find_editable(new)]
         replaced = self.points[select(self.points, new)]
         self.points = unite(self.points, new)
-        self.undo_steps[edit_id] = (create_frame(), replaced, True)
+        self.undo_steps[edit_id] = (new[~select(new, replaced)], replaced, True)
         return {"stored": len(new), "replaced": len(replaced)}
 
     def delete(self, edit_id, keys, first_day, end_day, above):
@@ -78,6 +90,9 @@ class Model:
         old = self.points[self.points.key == old_key]
         moved = old.assign(key=new_key)
         moved = moved[self.find_editable(moved) & ~select(moved, self.points)]
+        own = self.points[self.points.key == new_key].sort_values("time")
+        has_value = moved.time.map(lambda time: own[own.time < time].value.tail(1).notna().any()).astype(bool)
+        moved = moved[moved.value.notna() | ~has_value]
         removed = old[self.find_editable(old)]
         self.points = unite(self.points[~select(self.points, removed)], moved)
         self.undo_steps[edit_id] = (moved, removed, False)
@@ -230,6 +245,30 @@ def test_histories_of_leader_and_follower_equal_the_model(start, tmp_path, seed)
     assert cli.run(["journal", "verify", str(tmp_path / "leader")]) == 0
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("is_follower_restarted", [False, True])
+def test_follower_reports_the_period_of_an_edit_that_a_restored_leader_lacks(start, tmp_path, is_follower_restarted):
+    arguments = [*OBSERVATIONS, f"--set=http.port={free_port()}"]
+    leader = start(*arguments, "--data", tmp_path / "data")
+    follower_arguments = [*OBSERVATIONS, "--follow", leader.http, f"--set=store.history_directory={tmp_path}/own"]
+    follower = start(*follower_arguments)
+    backfill(leader, "observations", [("a", format_day(day), day) for day in range(1, 6)])
+    assert cli.run(["journal", "backup", str(tmp_path / "data"), str(tmp_path / "backup")]) == 0
+    edit(follower, "delete", "observations", from_=format_day(4))
+    if is_follower_restarted:
+        follower.stop()
+    leader.stop()
+    start(*arguments, "--data", tmp_path / "backup")
+    if is_follower_restarted:
+        follower = start(*follower_arguments)
+
+    def read_missing_periods():
+        return get_history(follower, "observations", to="2021-01-01").headers.get("Triplewire-Missing")
+
+    wait_until(read_missing_periods)
+    assert read_missing_periods() == "2020-01-04T00:00:00Z/2020-01-05T00:00:00.000001Z"
+
+
 def apply_edit(file, edit_id, kind, arguments, day=0, **fields):
     fields = {"graphs": None, "key_column_count": 1, "has_time": True} | fields
     change = Change(day * 86_400_000, edit=Edit(history="a", id=edit_id, kind=kind, arguments=arguments, **fields))
@@ -270,3 +309,37 @@ def test_edit_is_ignored_by_a_history_with_other_graphs_or_columns(tmp_path):
         assert isinstance(apply_edit(file, "a", EditKind.BACKFILL, ONE_POINT, graphs=frozenset({""})), Forbidden)
         assert isinstance(apply_edit(file, "b", EditKind.BACKFILL, ONE_POINT, key_column_count=2), Conflict)
         assert not file.has_keys()
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "arguments"),
+    [
+        (EditKind.DELETE, DELETE_ALL),
+        (EditKind.RENAME, '[["<urn:a>", "<urn:b>"]]'),
+        (EditKind.BACKFILL, *encode_backfill_parts({"<urn:a>": {1: (2, 7.0, None)}})),
+    ],
+)
+def test_reconciliation_respects_an_edit_until_the_row_is_corrected(tmp_path, kind, arguments, is_forgotten):
+    def reconcile(number, *, has_missed_records):
+        rows = PresentRows("fingerprint", replaces_points=has_missed_records)
+        rows.add([("<urn:a>", 1, (2, number, None))])
+        file.append([Change(0, present_rows=rows)], Position(1, 1))
+
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        reconcile(1.0, has_missed_records=True)
+        apply_edit(file, "edit", kind, arguments)
+        file.forget_old_edits(int(is_forgotten))
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        reconcile(1.0, has_missed_records=True)
+        reconcile(1000.0, has_missed_records=False)  # a new query converts the unit
+        assert file.recorded_point_count == 0
+        reconcile(2.0, has_missed_records=True)
+        assert file.recorded_point_count == 1
+
+
+def test_undo_record_of_an_older_version_keeps_the_added_points(tmp_path):
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        apply_edit(file, "fill", EditKind.BACKFILL, ONE_POINT)
+        apply_edit(file, "undo", EditKind.UNDO, '{"edit": "fill"}')
+        assert apply_edit(file, "count", EditKind.DELETE, DELETE_ALL)["deleted"] == 1

@@ -14,6 +14,7 @@ from support.value_histories import (
     HTTP,
     OBSERVATIONS,
     VALUES,
+    backfill,
     get_history,
     history_arguments,
     observe,
@@ -24,12 +25,13 @@ from support.value_histories import (
 )
 
 PAIRS = history_arguments("pairs", "SELECT * { ?s :has [ :code ?code ; :level ?v ] }", key="s,code")
+BRIEF = history_arguments("brief", "SELECT * { ?s :never ?v, ?t }", time="t", max_hold="2h")
 
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
     directory = tmp_path_factory.mktemp("data")
-    broker = RunningBroker.start("--data", str(directory), *VALUES, *OBSERVATIONS, *PAIRS, memory=False)
+    broker = RunningBroker.start("--data", str(directory), *VALUES, *OBSERVATIONS, *PAIRS, *BRIEF, memory=False)
     yield broker
     broker.stop()
 
@@ -62,6 +64,24 @@ def test_value_holds_until_now_and_not_in_the_future(broker):
     assert [row[1] for row in rows[:3]] == ["21.3"] * 3
     assert datetime.fromisoformat(rows[-2][0]) <= datetime.now(UTC)
     assert rows[-1] == ("2999-01-01T00:00:00Z", "")
+
+
+def test_request_overrides_the_max_hold_of_the_history(broker):
+    def count_rows(**parameters):
+        return len(read_points(broker, "brief", fill="previous", **parameters))
+
+    backfill(broker, "brief", [("silent", hour(0), 1)])
+    assert count_rows(every="1m") == 120
+    assert [count_rows(every="1h", to=hour(9), max_hold=text) for text in ("PT3H", "none")] == [3, 9]
+    assert [count_rows(from_=hour(start)) for start in (1, 2)] == [1, 0]
+    for text in ("", "0s", "-PT1H", "P1M", "soon"):
+        assert get_history(broker, "brief", max_hold=text).status_code == 400
+
+
+def test_label_can_be_named_difference_unless_that_aggregate_is_selected(broker):
+    keys = "SELECT ?s (1 AS ?difference) {}"
+    statuses = [get_history(broker, "brief", keys=keys, aggregates=name).status_code for name in ("sum", "difference")]
+    assert statuses == [200, 400]
 
 
 def test_value_that_was_just_set_has_a_weighted_mean(broker):

@@ -38,6 +38,7 @@ def broker(tmp_path_factory):
     arguments = [*VALUES, *OBSERVATIONS, *history_arguments("pairs", PAIRS_QUERY, key="s,p")]
     arguments += history_arguments("copy", "SELECT * { ?s :never ?v BIND(1 AS ?p) }", key="s,p")
     arguments += history_arguments("recent", "SELECT * { ?s :never ?v, ?t }", time="t", max_age="P1D")
+    arguments += history_arguments("codes", "SELECT * { ?s :never ?v, ?t }", time="t")
     broker = RunningBroker.start("--data", str(tmp_path_factory.mktemp("data")), *arguments, memory=False)
     yield broker
     broker.kill()
@@ -175,3 +176,35 @@ def test_only_a_client_that_may_write_changes_the_past(tmp_path):
         assert broker.http.get("/history", headers=broker.headers("stranger")).status_code == 403
     with closing(sqlite3.connect(tmp_path / "data/history/observations.sqlite")) as connection:
         assert connection.execute("SELECT number FROM points ORDER BY time").fetchall() == [(-2,), (-3,)]
+
+
+def test_undoing_a_backfill_removes_only_what_it_added(broker):
+    points = [("mixed", DAYS[1], "1"), ("mixed", DAYS[3], "3")]
+    correction = ("mixed", DAYS[4], "4")
+    first_id = backfill(broker, "observations", points)["edit"]
+    wrong_id = backfill(broker, "observations", [("mixed", day, 1) for day in DAYS])["edit"]
+    backfill(broker, "observations", [correction])
+    assert edit(broker, "undo", "observations", edit=wrong_id) == {"restored": 1, "removed": 2}
+    assert read_points(broker, "observations", key=f"{EX}mixed") == [*points, correction]
+    assert edit(broker, "undo", "observations", edit=first_id) == {"restored": 0, "removed": 2}
+
+
+def test_rename_drops_a_removal_while_the_new_key_has_a_value(broker):
+    old_points = [("former", DAYS[0], 1), ("former", DAYS[1], ""), ("former", DAYS[2], 2), ("former", DAYS[4], "")]
+    backfill(broker, "values", [*old_points, ("latter", DAYS[3], 3)])
+    assert edit(broker, "rename", "values", key=f"{EX}former", new_key=f"{EX}latter")["dropped"] == 1
+    assert [point[2] for point in read_points(broker, key=f"{EX}latter")] == ["1", "", "2", "3"]
+
+
+def test_csv_round_trip_changes_nothing_and_new_rows_join_the_stored_keys(broker):
+    def read_terms():
+        return get_history(broker, "codes", format="tsv").text
+
+    terms = ['"00815"', '"72"', "72", "1.5e0", '"true"', "false", '"urn:a"', "<geo:1,2>", '"a\\nb"@en', "_:b", '""']
+    lines = [f"{key}\t{2000 + year}-01-01\t{value}\n" for key in terms for year, value in enumerate(terms)]
+    post_points(broker, "codes", "".join(["?key\t?time\t?value\n", *lines])).raise_for_status()
+    before = read_terms()
+    assert post_points(broker, "codes", get_history(broker, "codes").content, "text/csv").json()["replaced"] == 0
+    assert read_terms() == before
+    post_points(broker, "codes", "key,time,value\n00815,2020-01-01,1\n007,2020-01-01,1\n", "text/csv")
+    assert {line.split("\t")[0] for line in read_terms().splitlines() if "2020" in line} == {'"00815"', '"007"'}
