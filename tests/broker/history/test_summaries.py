@@ -153,7 +153,9 @@ def aggregate(rows, fill, hold_quarters):
     )
     result.loc[result["min"].isna(), "sum"] = np.nan
     result.loc[(result["steps"] == 0) & (result["min"].isna() | bool(fill and hold_quarters)), "difference"] = np.nan
-    return result.assign(has_value=(result["points"] > 0) | (fill & (result["holds"] > 0))).reset_index()
+    result["has_value"] = (result["points"] > 0) | (fill & (result["holds"] > 0))
+    result.loc[~result["has_value"], "weighted_mean"] = np.nan
+    return result.reset_index()
 
 
 def draw_request(rng, number):
