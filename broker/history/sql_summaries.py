@@ -18,9 +18,9 @@ from .summaries import Summary
 SQL_AGGREGATES = frozenset({"count", "min", "max", "mean", "sum"})
 # The parameters are two ranges: all that follows the interval, and the interval. The last column is the first time
 # after the interval, so that the loop skips empty intervals.
-_SUMMARY_SQL = (
-    f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
-    f"(SELECT min(time) {IN_RANGE_SQL}) {IN_RANGE_SQL}"
+_SUMMARY_SQL, _SUMMARY_WITHOUT_NUMBERS_SQL = (
+    f"SELECT sum(type != {NO_VALUE_TYPE}), {columns}, (SELECT min(time) {IN_RANGE_SQL}) {IN_RANGE_SQL}"
+    for columns in ("count(number), min(number), max(number), total(number)", "0, NULL, NULL, 0.0")
 )
 _EMPTY_SUMMARY_ROW: tuple[Any, ...] = (0, 0, None, None, 0.0, None)
 
@@ -38,7 +38,8 @@ def summarize_in_sql(
     series_id, _, end_us = series_range
     points = snapshot.points
     cursor = snapshot.connection.cursor()
-    may_have_quoted_numbers = True
+    has_numbers = may_have_quoted_numbers = bool(snapshot.numbers.list_first(*series_range, 1))
+    sql = _SUMMARY_SQL if has_numbers else _SUMMARY_WITHOUT_NUMBERS_SQL
     next_us = points.find_first_time(*series_range)
     unmerged = points.list_unmerged(*series_range)
     has_merged_points = True
@@ -46,7 +47,7 @@ def summarize_in_sql(
         interval_start_us, interval_end_us = intervals.find_interval(next_us)
         bounds = (series_id, next_us, min(interval_end_us, end_us))
         count, number_count, minimum, maximum, total, next_us = (
-            cursor.execute(_SUMMARY_SQL, (series_id, interval_end_us, end_us, *bounds)).fetchone()
+            cursor.execute(sql, (series_id, interval_end_us, end_us, *bounds)).fetchone()
             if has_merged_points
             else _EMPTY_SUMMARY_ROW
         )
