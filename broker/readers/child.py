@@ -21,7 +21,7 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutio
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
-from triplewire.broker.wire.carriage_returns import keep_carriage_returns
+from triplewire.broker.wire.serializers import write_results
 
 from . import wire
 from .backlog import apply_encoded_deltas
@@ -130,7 +130,7 @@ class ReaderProcessLoop:
                 result = run_translated_query(self._ensure_store_open(), text, options)
                 format_ = writer.negotiate_format(detect_query_form(result))
                 if format_ is not None:
-                    result.serialize(keep_carriage_returns(writer, format_), format_)  # type: ignore[arg-type]  # the format matches the query form
+                    write_results(result, writer, format_)
                     writer.send((wire.END_OF_RESULTS_FRAME, b""))
                 return
             except MemoryError:

@@ -20,7 +20,6 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import Bindings, QueryForm
 from triplewire.broker.store.protocol import CancelableResultSink
 from triplewire.broker.store.rows import collect_bindings
-from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from triplewire.broker.wire.media import (
     JSON_RESULTS_FORMAT,
     N_TRIPLES,
@@ -31,6 +30,7 @@ from triplewire.broker.wire.media import (
     rdf_format,
 )
 from triplewire.broker.wire.results import parse_results
+from triplewire.broker.wire.serializers import keep_carriage_returns, write_results
 
 _CHUNK_BYTES = 64 * 1024
 _EMPTY_STORE = pyoxigraph.Store()
@@ -186,8 +186,8 @@ def _convert_result_format(
     sink: CancelableResultSink,
 ) -> None:
     file: Any = body
-    output = keep_carriage_returns(sink, format_.oxigraph_format)
     if form.returns_triples:
+        output = keep_carriage_returns(sink, format_.oxigraph_format)
         triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
         pyoxigraph.serialize(triples, output, format=format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
         return
@@ -197,7 +197,7 @@ def _convert_result_format(
     )
     assert isinstance(received_format.oxigraph_format, QueryResultsFormat)
     results = pyoxigraph.parse_query_results(file, format=received_format.oxigraph_format)
-    results.serialize(output, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+    write_results(results, sink, format_.oxigraph_format)
 
 
 def _is_media_type(content_type: str | None, format_: ResponseFormat) -> bool:

@@ -65,7 +65,7 @@ from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.snapshots import plan_snapshot
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
-from triplewire.broker.wire.carriage_returns import keep_carriage_returns
+from triplewire.broker.wire.serializers import write_results
 
 from .cached_view import CachedStoreView, ProtectedStoreView
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
@@ -279,8 +279,7 @@ class EmbeddedStore:
         format_ = choose_format(form)
         sink.start(form, format_)
         with translate_query_errors(validated):
-            output = keep_carriage_returns(sink, format_.oxigraph_format)
-            result.serialize(output, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+            write_results(result, sink, format_.oxigraph_format)
 
     def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta:
         """Apply a SPARQL update, and return exactly the quads that it inserted and deleted.

@@ -16,9 +16,9 @@ from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_
 from triplewire.broker.durations import Duration, parse_duration
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
-from triplewire.broker.wire.carriage_returns import keep_carriage_returns
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
+from triplewire.broker.wire.serializers import write_results
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.histories import History, Period, PointOptions
@@ -166,9 +166,7 @@ def _print_histories(histories: list[History], format_: str | None) -> None:
         print_table(_HISTORY_COLUMNS, rows)
         return
     document = encode_rows(_HISTORY_COLUMNS, [tuple(Literal(text) if text else None for text in row) for row in rows])
-    _parse_solutions(io.BytesIO(document.encode()), "json").serialize(
-        keep_carriage_returns(sys.stdout.buffer, _FORMATS[format_]), _FORMATS[format_]
-    )
+    write_results(_parse_solutions(io.BytesIO(document.encode()), "json"), sys.stdout.buffer, _FORMATS[format_])
 
 
 def _print_points(client: SparqlClient, name: str, options: PointOptions, format_: str | None) -> None:
@@ -177,7 +175,7 @@ def _print_points(client: SparqlClient, name: str, options: PointOptions, format
     if format_ is None:
         _print_point_table(solutions, TermFormatter(client.prefixes() or {}))
     else:
-        solutions.serialize(keep_carriage_returns(sys.stdout.buffer, _FORMATS[format_]), _FORMATS[format_])
+        write_results(solutions, sys.stdout.buffer, _FORMATS[format_])
 
 
 def _print_point_table(solutions: QuerySolutions, formatter: TermFormatter) -> None:

@@ -33,7 +33,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.namespaces import SHACL
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rights import parse_graph_name
-from triplewire.broker.wire.carriage_returns import keep_carriage_returns
+from triplewire.broker.wire.serializers import keep_carriage_returns
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.sparql import SparqlClient

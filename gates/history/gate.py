@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
+from pyoxigraph import QueryResultsFormat
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.scheduler import Scheduler
@@ -20,8 +19,8 @@ from triplewire.broker.history.listing import describe_history
 from triplewire.broker.history.pages import PageReader
 from triplewire.broker.history.points import Period, format_time
 from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
-from triplewire.broker.wire.carriage_returns import escape_carriage_returns
 from triplewire.broker.wire.media import ResponseFormat
+from triplewire.broker.wire.serializers import convert_tsv_results
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import (
@@ -40,7 +39,6 @@ from .paths import read_history_name
 
 _MAX_PERIODS_IN_HEADER = 20  # proxies limit the size of headers
 _NO_STORE_HEADER = ("Cache-Control", "no-store")
-_IRI_WITH_COMMA_PATTERN = re.compile(r"(?<=[\t\n])<([^>,]*,[^>]*)>")
 
 
 class HistoryGate:
@@ -135,14 +133,8 @@ def _read_rows(
         headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))
     if page.missing_periods:
         headers.append((MISSING_PERIODS_HEADER, _format_periods(page.missing_periods)))
-    tsv = page.tsv
-    if format_.oxigraph_format == QueryResultsFormat.CSV and "," in tsv:  # Oxigraph quotes a comma only in a literal
-        tsv = _IRI_WITH_COMMA_PATTERN.sub(r'"\1"', tsv)
-    # Oxigraph's writers make each format the same as that of a query.
-    solutions = parse_query_results(tsv, format=QueryResultsFormat.TSV)
-    assert isinstance(solutions, QuerySolutions)
     assert isinstance(format_.oxigraph_format, QueryResultsFormat)
-    body = escape_carriage_returns(solutions.serialize(format=format_.oxigraph_format) or b"", format_.oxigraph_format)
+    body = convert_tsv_results(page.tsv.encode(), format_.oxigraph_format)  # so it looks like the results of a query
     return UnencodedHttpReply(200, format_.content_type, body, headers)
 
 
