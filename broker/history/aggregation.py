@@ -13,6 +13,8 @@ from .reading import HistorySnapshot, Selection
 from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
 from .summaries import KnownTime, SeriesScan, Summary
 
+_MAX_CLOCK_SKEW_US = 300 * 10**6
+
 
 @dataclass(frozen=True, slots=True)
 class Aggregation:
@@ -43,6 +45,7 @@ class Aggregation:
         judges_falls = "increase" in names or "resets" in names
         for steps in read_steps(self.snapshot.numbers, series_range, judges_falls=judges_falls, fill=fill):
             self.snapshot.check_deadline()
+            steps.ignore_fall_across(self.now_us + _MAX_CLOCK_SKEW_US)
             yield steps
 
     def _summarize_beside_steps(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:

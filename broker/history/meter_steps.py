@@ -18,7 +18,7 @@ same steps as a scan of the whole series. That is why days add up to their month
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import compress, count, pairwise
 from operator import countOf, itemgetter, lt, sub
@@ -54,6 +54,13 @@ class Steps(NamedTuple):
     increases: list[float]
     differences: list[float]
     resets: list[int]
+
+    def ignore_fall_across(self, present_us: int) -> None:
+        """Empty a step that falls into the future. A wrong clock has dated that reading, which is really an old one."""
+        index = bisect_right(self.times, present_us)
+        if 0 < index < len(self.times) and self.differences[index] < 0:
+            self.increases[index] = self.differences[index] = 0.0
+            self.resets[index] = 0
 
 
 class _UsualRise(NamedTuple):

@@ -70,6 +70,13 @@ def test_fall_is_judged_by_what_follows(broker, values, increase, resets):
     assert sum(meter.read(to=cut) + meter.read(from_=cut)) == pytest.approx(increase)
 
 
+@pytest.mark.parametrize("newest", [1050, 1500])
+def test_reading_that_a_wrong_clock_dates_in_the_future_does_not_change_the_total(broker, newest):
+    meter = Meter(broker, [(0, 1000), (10**6, 1010), (2, 1020), (3, newest)])
+    assert meter.read() == meter.read("difference") == [newest - 1000]
+    assert meter.read("resets") == [0]
+
+
 def test_difference_follows_a_meter_that_runs_backward(broker):
     assert Meter(broker, enumerate([10, 8, 6, 4])).read("difference") == [-6]
 
