@@ -208,6 +208,8 @@ def test_small_change_is_shown_as_sparql_if_a_link_or_a_file_has_a_part_in_it(pa
     [
         ("PREFIX : <urn:> DELETE { ?room :n ?old } INSERT { ?room :n 1 . ?room a :Seen } WHERE { ?room :n ?old }", 3),
         ("delete where { ?room rdfs:label ?any }", 1),
+        ("insert { ?room <urn:at> ?now } where { bind(now() as ?now) }", 1),
+        ("INSERT { ?room <urn:at> ?now } WHERE { { BIND(NOW() AS ?now) } UNION { ?s <urn:pin> $now } }", None),
         ("DELETE WHERE { ?room ?p ?o }", None),
         ("DELETE { ?other <urn:n> 1 } WHERE { ?room <urn:near> ?other }", None),
         ("INSERT DATA { ?room <urn:n> 1 . <urn:door> <urn:open> true }", None),

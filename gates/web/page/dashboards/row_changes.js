@@ -77,7 +77,7 @@ class UpdateReader {
     const { kind, text } = this.next();
     const subject = this.row[text.slice(1)];
     demand(kind === "variable" && subject?.type === "uri");
-    do this.changes.push({ isRemoval, subject, property: this.readIri(), value: this.readValue() });
+    do this.changes.push({ isRemoval, subject, property: this.readIri(), value: this.readValue(isRemoval) });
     while (this.accept(";"));
   }
 
@@ -89,11 +89,26 @@ class UpdateReader {
     return { type: "uri", value: this.prefixes.get(prefix) + text.slice(prefix.length + 1) };
   }
 
-  readValue() {
+  readValue(isRemoval) {
     const { kind, text } = this.next();
-    if (kind === "variable") return Object.hasOwn(this.row, text.slice(1)) ? this.row[text.slice(1)] : undefined;
+    if (kind === "variable") {
+      if (Object.hasOwn(this.row, text.slice(1))) return this.row[text.slice(1)];
+      // Any other inserted value could be copied from a graph that the dashboard's author may not read.
+      demand(isRemoval || this.isPresentTime(text.slice(1)));
+      return undefined;
+    }
     const isLiteral = kind === "string" || kind === "number" || text === "true" || text === "false";
     return isLiteral ? { type: "literal", value: text } : this.readIri({ kind, text });
+  }
+
+  /** Return whether the WHERE clause mentions a variable only in `BIND(NOW() AS ?name)`. */
+  isPresentTime(name) {
+    const texts = this.tokens.map(upperText);
+    const isBindOfNow = index => texts.slice(index - 6, index).join(" ") === "BIND ( NOW ( ) AS";
+    return this.tokens.every(
+      ({ kind, text }, index) =>
+        kind !== "variable" || text.slice(1) !== name || index < texts.indexOf("WHERE") || isBindOfNow(index),
+    );
   }
 
   skipPattern() {
