@@ -4,19 +4,31 @@ XML: carriage returns are not escaped, and a parser turns a literal one into a l
 serializers write none outside the terms, and the byte occurs in no other character of UTF-8, so it can be replaced in
 any chunk of their output.
 
-CSV: only literals are quoted, so an IRI with a comma becomes two cells. The results are therefore written as TSV first,
-in which such an IRI can be found and turned into a literal.
+CSV: only literals are quoted, so an IRI with a comma becomes two cells.
 """
 
 from __future__ import annotations
 
+import io
 import re
 from typing import IO, Protocol, cast
 
-from pyoxigraph import QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat, parse_query_results
+from pyoxigraph import (
+    BlankNode,
+    Literal,
+    NamedNode,
+    QueryBoolean,
+    QueryResultsFormat,
+    QuerySolutions,
+    QueryTriples,
+    RdfFormat,
+    Triple,
+    parse_query_results,
+)
 
 _XML_FORMATS = (QueryResultsFormat.XML, RdfFormat.RDF_XML)
-_IRI_WITH_COMMA_PATTERN = re.compile(rb"(?<=[\t\n])<([^<>,]*+,[^>]*+)>")
+_CSV_SPECIAL_PATTERN = re.compile(r'[",\r\n]')
+_CSV_CHUNK_CHARS = 8192
 
 
 class _Sink(Protocol):
@@ -35,29 +47,6 @@ class _EscapingSink:
         self._sink.flush()
 
 
-class _CsvSink:
-    """A sink that converts the complete lines of TSV results to CSV."""
-
-    def __init__(self, sink: IO[bytes]) -> None:
-        self._sink = sink
-        self._header = b""
-        self._pending = bytearray()
-
-    def write(self, data: bytes) -> int:
-        lines, separator, rest = data.rpartition(b"\n")
-        if separator:
-            tsv = b"".join([self._header, self._pending, lines, separator])
-            self._pending.clear()
-            csv = convert_tsv_results(tsv, QueryResultsFormat.CSV)
-            self._sink.write(csv.partition(b"\n")[2] if self._header else csv)
-            self._header = tsv[: tsv.index(b"\n") + 1]
-        self._pending += rest
-        return len(data)
-
-    def flush(self) -> None:
-        self._sink.flush()
-
-
 def keep_carriage_returns(sink: _Sink, format_: QueryResultsFormat | RdfFormat) -> IO[bytes]:
     """Return the file into which Oxigraph must serialize this format. Oxigraph needs only `write` and `flush`."""
     file = cast("IO[bytes]", sink)
@@ -69,15 +58,41 @@ def write_results(
 ) -> None:
     """Serialize the results of a query into a sink, in a format for the query's form."""
     file = keep_carriage_returns(sink, format_)
-    if isinstance(results, QuerySolutions) and results.variables and format_ == QueryResultsFormat.CSV:
-        results.serialize(cast("IO[bytes]", _CsvSink(file)), QueryResultsFormat.TSV)
+    if isinstance(results, QuerySolutions) and format_ == QueryResultsFormat.CSV:
+        _write_csv(results, file)
     else:
         results.serialize(file, format_)  # type: ignore[arg-type]  # the format matches the query form
 
 
 def convert_tsv_results(tsv: bytes, format_: QueryResultsFormat) -> bytes:
     """Convert a whole document of results from TSV to another format."""
-    if format_ == QueryResultsFormat.CSV and b"," in tsv:
-        tsv = _IRI_WITH_COMMA_PATTERN.sub(rb'"\1"', tsv)
-    document = parse_query_results(tsv, format=QueryResultsFormat.TSV).serialize(format=format_) or b""
-    return document.replace(b"\r", b"&#13;") if format_ in _XML_FORMATS else document
+    results = parse_query_results(tsv, format=QueryResultsFormat.TSV)
+    if b"," not in tsv and format_ not in _XML_FORMATS:  # no workaround is needed
+        return results.serialize(format=format_) or b""
+    document = io.BytesIO()
+    write_results(results, document, format_)
+    return document.getvalue()
+
+
+def _write_csv(solutions: QuerySolutions, file: IO[bytes]) -> None:
+    text = ",".join(variable.value for variable in solutions.variables) + "\r\n"
+    for solution in solutions:
+        cells = [*map(_format_csv_value, solution)]
+        if _CSV_SPECIAL_PATTERN.search("".join(cells)):
+            cells = [
+                '"' + cell.replace('"', '""') + '"' if _CSV_SPECIAL_PATTERN.search(cell) else cell for cell in cells
+            ]
+        if len(text) >= _CSV_CHUNK_CHARS:
+            file.write(text.encode())
+            text = ""
+        text += ",".join(cells) + "\r\n"
+    file.write(text.encode())
+    file.flush()
+
+
+def _format_csv_value(term: NamedNode | BlankNode | Literal | Triple | None) -> str:
+    if type(term) is NamedNode or type(term) is Literal:
+        return term.value
+    if isinstance(term, Triple):
+        return " ".join(map(_format_csv_value, term))
+    return "" if term is None else str(term)

@@ -18,7 +18,9 @@ def test_csv_has_one_cell_for_each_term(count):
     assert list(csv.reader(io.StringIO(sink.getvalue().decode(), newline=""))) == [["a", "b"], *cells * count]
 
 
-@pytest.mark.parametrize("query", ["ASK {}", "SELECT * {}", "SELECT ?a { VALUES ?a { UNDEF 1e0 'x'@en true UNDEF } }"])
+@pytest.mark.parametrize(
+    "query", ["ASK {}", "SELECT * {}", "SELECT ?a { VALUES ?a { UNDEF 1e0 'x'@en '\"' <<( <urn:a> <urn:b> 1 )>> } }"]
+)
 def test_other_results_are_written_as_oxigraph_writes_them(query):
     sink = io.BytesIO()
     write_results(Store().query(query), sink, QueryResultsFormat.CSV)
