@@ -90,7 +90,8 @@ def test_lookups_do_not_change_the_solutions(seed):
         rewritten = translation.translate_pattern_for_oxigraph(
             where, merges_graphs=merges_graphs, count_matches=lambda *_: rng.randrange(3)
         )
-        if rewritten != plain and len(where) < 600:
+        is_undefined = re.search(r"\?w.*EXISTS.*AS \?w", where)  # it assigns a variable of the tested row
+        if rewritten != plain and len(where) < 600 and not is_undefined:
             expected = evaluate(store, plain, dataset)
             assert evaluate(store, rewritten, dataset) == expected, where
             compared_count += bool(expected)
