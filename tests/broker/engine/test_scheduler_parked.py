@@ -89,6 +89,10 @@ async def test_subscribes_awaiting_initial_results_do_not_count_as_a_stalled_wri
     scheduler, _, _ = parked_subscribes
     later = write_queue.time.monotonic() + 100
     with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):
+        for _ in range(3000):  # until the core thread has parked both subscribes
+            await asyncio.sleep(0.01)
+            if not scheduler.write_queue_stalled_seconds():
+                break
         assert scheduler.write_queue_stalled_seconds() == 0
         update = asyncio.ensure_future(scheduler.submit(insert(1)))
         await asyncio.sleep(0)
