@@ -291,7 +291,12 @@ def test_js_and_python_find_the_same_problems_in_a_dashboard_file(call):
         ("options", "type", "charts/chart_model", "it.CHART_TYPES.map(([id]) => id)"),
         ("history", "aggregate", "history/aggregates", "[...it.AGGREGATES.keys()]"),
         ("history", "combine", "history/aggregates", "[...it.COMBINATIONS.keys()]"),
-        ("history", "every", "history/aggregates", "it.CALENDAR_INTERVALS.map(({ duration }) => duration)"),
+        (
+            "history",
+            "every",
+            "history/calendar_intervals",
+            "[...it.CALENDAR_INTERVALS.map(({ duration }) => duration), 'range']",
+        ),
     ],
 )
 def test_dashboard_format_allows_the_choices_that_the_page_offers(call, kind, key, module, expression):

@@ -43,8 +43,9 @@ def shown(tmp_path_factory):
     directory = tmp_path_factory.mktemp("data")
     policy = ("--set=retention.old.time_property=urn:at", "--set=retention.old.max_age=P1D")
     shapes = f"--set=validation.shapes={write_shapes(tmp_path_factory.mktemp('shapes'), SENSOR_SHAPE)}"
+    input_ = ("--set=inputs.posts.receive=true", "--set=inputs.posts.update=INSERT DATA { <a:a> <a:b> 2 }")
     tls = LocalAuthority(tmp_path_factory.mktemp("tls")).settings()
-    leader = RunningBroker.start("--data", str(directory), *tls, shapes, *policy, *VALUES, memory=False)
+    leader = RunningBroker.start("--data", str(directory), *tls, shapes, *policy, *input_, *VALUES, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
         with Subscriber(leader.ws) as subscriber:
@@ -73,6 +74,7 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_build_info",
         "triplewire_uptime_seconds",
         "triplewire_units",
+        "triplewire_input_elements_total",
         "triplewire_subscription_mistakes_total",
         "triplewire_core_busy_seconds",
         "triplewire_certificate_remaining_seconds",

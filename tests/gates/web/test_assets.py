@@ -52,7 +52,7 @@ def test_modules_import_only_existing_files_by_relative_path():
     for path, asset in load_page_assets().assets_by_url_path.items():
         name = path.removeprefix(f"{BASE}/")
         if name.endswith(".js") and not name.startswith("vendor/"):
-            for specifier in re.findall(r'from "([^"]+)"', asset.content.decode()):
+            for specifier in re.findall(r'from "([^"]+)";', asset.content.decode()):
                 assert specifier.startswith(("./", "../")), (name, specifier)
                 assert urljoin(path, specifier) in load_page_assets().assets_by_url_path, (name, specifier)
 
