@@ -28,7 +28,7 @@ class NeedsGeneralPlannerError(Exception):
 
 
 class TooManyMatchesError(NeedsGeneralPlannerError):
-    """Raised when a pattern matches so many quads that the lookups should start at another pattern."""
+    """Raised when a pattern exceeds the limit on matches. The caller may try another order of the patterns."""
 
 
 class StoreOverlay:

@@ -22,7 +22,7 @@ from triplewire.broker.sparql.tree import (
     path_always_matches_quad,
     variables_of_triple,
 )
-from triplewire.broker.sparql.workarounds.patterns import format_triple
+from triplewire.broker.sparql.workarounds.patterns import find_graph_nodes, format_triple
 
 # Oxigraph's time to plan a chain grows with the square of its length.
 _MAX_CHAIN_LENGTH = 24
@@ -31,11 +31,6 @@ _MAX_CHAIN_LENGTH = 24
 def list_variables(triples: Iterable[Triple]) -> set[str]:
     """Return the variables and blank nodes of triple patterns."""
     return set[str]().union(*map(variables_of_triple, triples))
-
-
-def find_graph_nodes(triples: Iterable[Triple]) -> set[SubjectOrObject]:
-    """Return the variables and constants that each solution of the patterns has as the subject or object of a quad."""
-    return {end for subject, path, object_ in triples if path_always_matches_quad(path) for end in (subject, object_)}
 
 
 def split_into_components(triples: Iterable[Triple], bound: AbstractSet[str] = frozenset()) -> list[list[Triple]]:

@@ -33,11 +33,12 @@ from triplewire.broker.sparql.tree import (
 )
 from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import (
+    find_graph_nodes,
     replace_basic_graph_pattern,
     reuses_blank_node_label,
 )
 
-from .chains import can_chain, can_look_up, find_graph_nodes, format_chain, list_variables, split_into_components
+from .chains import can_chain, can_look_up, format_chain, list_variables, split_into_components
 from .negation import rewrite_negations
 from .rarest_constant import format_candidates
 from .scopes import can_lift, list_inner_groups

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -56,7 +56,7 @@ def find_group_contexts(query: Select) -> dict[int, GroupContext]:
     while pending:
         node, context = pending.pop()
         if isinstance(node, GroupGraphPattern):
-            context = context._replace(graph_nodes=context.graph_nodes.union(_find_graph_nodes(node)))
+            context = context._replace(graph_nodes=context.graph_nodes.union(_find_nodes_of_group(node)))
             contexts[node.start_offset] = context
             pending += _enter_elements(node, context)
         elif not isinstance(node, Service):
@@ -80,14 +80,17 @@ def _enter_elements(group: GroupGraphPattern, context: GroupContext) -> Iterator
             variables |= variables_in_scope(element)
 
 
-def _find_graph_nodes(group: GroupGraphPattern) -> Iterator[SubjectOrObject]:
+def find_graph_nodes(triples: Iterable[Triple]) -> set[SubjectOrObject]:
+    """Return the variables and constants that each solution of the patterns has as the subject or object of a quad."""
+    return {end for subject, path, object_ in triples if path_always_matches_quad(path) for end in (subject, object_)}
+
+
+def _find_nodes_of_group(group: GroupGraphPattern) -> Iterator[SubjectOrObject]:
     for element in group.elements:
         if isinstance(element, TriplesBlock):
-            for subject, path, object_ in element.triple_patterns:
-                if path_always_matches_quad(path):
-                    yield from (subject, object_)
+            yield from find_graph_nodes(element.triple_patterns)
         elif isinstance(element, Lateral):
-            yield from _find_graph_nodes(element.group_pattern)
+            yield from _find_nodes_of_group(element.group_pattern)
 
 
 def list_basic_graph_patterns(group: GroupGraphPattern) -> list[list[TriplesBlock]]:

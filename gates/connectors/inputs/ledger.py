@@ -144,7 +144,7 @@ class InputLedger:
     def record_outcome(self, converted: ConvertedMessage | None, *, is_refused: bool) -> bool:
         """Track the share of recent elements that were dropped. Call this in the order of the messages' arrival.
 
-        Return whether so many were dropped that the caller should call `mark_urgent`.
+        Return True if most recent elements were dropped. The caller should then call `mark_urgent`.
         """
         self._is_snapshot_incomplete = not is_refused and converted is not None and converted.is_incomplete_snapshot
         count = _count_elements(converted)
