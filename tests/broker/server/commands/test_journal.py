@@ -38,6 +38,7 @@ def test_verify_lists_snapshots_and_segments(data, capsys):
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("snapshot 10: 1 quads")
     assert lines[-1].startswith("whole:")
+    assert sum(line.startswith("snapshot") for line in lines) == 1
     assert sum(line.startswith("segment") for line in lines) == len(list_segment_start_sequences(data))
 
 
