@@ -17,6 +17,8 @@ from .errors import Forbidden
 GraphSet: TypeAlias = frozenset[str] | None
 # Stream names. None means all streams.
 StreamSet: TypeAlias = frozenset[str] | None
+# Names of the updates in the settings. None means all of them.
+UpdateSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
 NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
@@ -40,7 +42,8 @@ class Rights:
 
     The right to write includes the right to append, but not the right to read. Equality ignores the streams, so that
     clients with the same graph rights can share subscriptions. `listed_streams` are those of the `consumable_streams`
-    that the permissions grant explicitly, whichever graphs their data comes from.
+    that the permissions grant explicitly, whichever graphs their data comes from. `runnable_updates` are the named
+    updates that the client may run without any other right. Equality ignores them too.
     """
 
     readable_graphs: GraphSet = None
@@ -49,6 +52,7 @@ class Rights:
     publishable_streams: StreamSet = field(default=None, compare=False)
     consumable_streams: StreamSet = field(default=None, compare=False)
     listed_streams: StreamSet = field(default=frozenset(), compare=False)
+    runnable_updates: UpdateSet = field(default=frozenset(), compare=False)
 
     def may_read(self, graph: str) -> bool:
         """Return whether the client may read `graph`."""
@@ -76,6 +80,10 @@ class Rights:
             return False
         return self.listed_streams is None or stream in self.listed_streams or self.may_read_all(source_graphs)
 
+    def may_run(self, update_name: str) -> bool:
+        """Return whether the client may run a named update, even without the rights that its text would need."""
+        return self.runnable_updates is None or update_name in self.runnable_updates
+
     def __or__(self, other: Rights) -> Rights:
         return Rights(
             unite_names(self.readable_graphs, other.readable_graphs),
@@ -84,16 +92,26 @@ class Rights:
             unite_names(self.publishable_streams, other.publishable_streams),
             unite_names(self.consumable_streams, other.consumable_streams),
             unite_names(self.listed_streams, other.listed_streams),
+            unite_names(self.runnable_updates, other.runnable_updates),
         )
 
 
 def unite_names(left: GraphSet, right: GraphSet) -> GraphSet:
-    """Return the union of two sets of graphs or streams, where None stands for all."""
+    """Return the union of two sets of graphs, streams or updates, where None stands for all."""
     return None if left is None or right is None else left | right
 
 
 ALL_RIGHTS = Rights()
 NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
+
+
+def list_token_scopes(scopes: frozenset[Scope], rights: Rights) -> frozenset[Scope]:
+    """Return the scopes that a token may name, for a client with these permissions.
+
+    Only a token that names the scope `update` can run named updates. That does not let the client send other updates,
+    because its permissions must allow each scope too.
+    """
+    return scopes if rights.runnable_updates == frozenset() else scopes | {Scope.UPDATE}
 
 
 def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
@@ -174,6 +192,7 @@ class Access:
     issuer: str = ""
     token_id: str = ""
     groups: tuple[str, ...] = ()  # as an identity provider has sent them
+    is_invited: bool = False
 
     @property
     def name(self) -> str:

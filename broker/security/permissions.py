@@ -7,6 +7,7 @@ A client gets the union of its own entry and its groups' entries. A client that 
 listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer.
 
 An invited person has the scopes of a role. The graphs are those of the group with the role's name, or else all graphs.
+That group also lists the named updates that the person may run.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
 _PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
-_PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow")
+_PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow", "run")
 _MAX_CACHED_MERGED_PERMISSIONS = 10_000  # the cache lets clients with the same groups share one union
 
 
@@ -266,6 +267,7 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
         _parse_permitted_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
         _parse_permitted_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
         _parse_permitted_streams(table, "follow", path, has_scope=False),
+        _parse_names(table, "run", path, "named updates"),
     )
     return frozenset(_SCOPES_BY_NAME[scope] for scope in scopes), rights
 
@@ -303,9 +305,14 @@ def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_
     """
     if key not in table:
         return None if has_scope else frozenset()
+    return _parse_names(table, key, path, "streams")
+
+
+def _parse_names(table: dict[str, Any], key: str, path: str, kind: str) -> frozenset[str] | None:
+    """Return the names that an entry lists under `key`, or None for "*". `kind` says in errors what they name."""
     names = _parse_string_list(table, key, path)
     if "*" in names:
         if len(names) > 1:
-            raise ConfigError(f'{path}.{key}: "*" means all streams, and must be the only entry')
+            raise ConfigError(f'{path}.{key}: "*" means all {kind}, and must be the only entry')
         return None
     return frozenset(names)

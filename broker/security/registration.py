@@ -10,7 +10,7 @@ import re
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, RequestError, Unauthorized
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Scope, list_token_scopes
 
 from .permissions import Permissions
 
@@ -107,5 +107,5 @@ class RegistrationPolicy:
 
     def allowed_scopes(self, client_id: str) -> frozenset[Scope]:
         """Return the scopes that the client's tokens may have. The test client never gets the admin scope."""
-        scopes, _ = self._permissions.get_client_scopes_and_rights(client_id)
+        scopes = list_token_scopes(*self._permissions.get_client_scopes_and_rights(client_id))
         return scopes - {Scope.ADMIN} if self.is_test_client(client_id) else scopes

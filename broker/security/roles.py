@@ -6,6 +6,7 @@ the token, and cannot give its holder the rights of a client with the same name,
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import Enum
 
 from triplewire.broker.rights import Rights, Scope
@@ -38,8 +39,8 @@ class Role(Enum):
         dashboards = frozenset({DASHBOARDS_GRAPH})
         rights |= Rights(dashboards, nothing, dashboards, nothing, nothing)
         if self is Role.VIEWER:
-            return Rights(rights.readable_graphs, nothing, nothing, nothing, nothing)
-        return Rights(rights.readable_graphs, rights.appendable_graphs, rights.writable_graphs, nothing, nothing)
+            rights = replace(rights, appendable_graphs=nothing, writable_graphs=nothing)
+        return replace(rights, publishable_streams=nothing, consumable_streams=nothing, listed_streams=nothing)
 
 
 def format_audience(audience: str, role: Role | None) -> str:

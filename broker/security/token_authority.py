@@ -12,7 +12,7 @@ import logging
 import time
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from triplewire.broker.derived_graphs import SourceSelections
@@ -234,6 +234,8 @@ class TokenAuthority:
                 claims.client_id, claims.groups, provider=is_from_provider
             )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
+        if claims.scopes is not None and Scope.UPDATE not in claims.scopes and rights.runnable_updates != frozenset():
+            rights = replace(rights, runnable_updates=frozenset())  # a token for reading changes nothing
         client_id = claims.client_id
         # A tracker or relay has one issuer, and the stream registry lists publishers by their plain names.
         if self._local_token_issuer is not None and self._permissions.provider_kind.qualifies_client_id(
@@ -248,6 +250,7 @@ class TokenAuthority:
             issuer=claims.issuer,
             token_id=claims.jti,
             groups=claims.groups,
+            is_invited=claims.role is not None,
             claims=claims,
             is_from_provider=is_from_provider,
         )

@@ -42,6 +42,7 @@ class Grant:
         read: The graphs that the user may query and subscribe to.
         append: The graphs to which the user may add triples.
         write: The graphs that the user may change in any way. This does not include reading.
+        run: The named updates that the user may run without any other right, or `"*"` for all of them.
         admin: Whether the user may use the paths for administrators, which reveal all data.
 
     Raises:
@@ -55,6 +56,7 @@ class Grant:
         read: str | Iterable[str] = (),
         append: str | Iterable[str] = (),
         write: str | Iterable[str] = (),
+        run: str | Iterable[str] = (),
         admin: bool = False,
     ) -> None:
         if not (isinstance(user, str) and user.isprintable() and 0 < len(user.encode()) <= _MAX_USER_BYTES):
@@ -70,7 +72,9 @@ class Grant:
             scopes.add(Scope.UPDATE)
         # A stream can carry the results of a query over any graph.
         listed_streams = None if readable is None else frozenset[str]()
-        rights = Rights(readable, appendable, writable, frozenset(), listed_streams)
+        update_names = frozenset({run} if isinstance(run, str) else run)
+        runnable = None if "*" in update_names else update_names
+        rights = Rights(readable, appendable, writable, frozenset(), listed_streams, runnable_updates=runnable)
         self.access = Access(f"{GRANTED_USER_PREFIX}{user}", frozenset(scopes), rights)
 
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from fastapi import Request, Response
 
 from triplewire.broker.errors import Forbidden, RequestError, Unauthorized
+from triplewire.broker.rights import list_token_scopes
 from triplewire.broker.security.invitations import Invitation, read_invited_name
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.sessions import SESSION_IDLE_S, Session, verify_session
@@ -158,14 +159,15 @@ class SessionEndpoints:
         policy = self._components.registration_policy
         role = None if invitation is None else invitation.role
         if role is None:
-            scopes = policy.allowed_scopes(client_id)
-            _, rights = self._permissions.get_client_scopes_and_rights(client_id)
+            scopes, rights = self._permissions.get_client_scopes_and_rights(client_id)
+            token_scopes = policy.allowed_scopes(client_id)
         else:
             scopes, rights = self._permissions.get_role_scopes_and_rights(role)
-        if not scopes:
+            token_scopes = list_token_scopes(scopes, rights)
+        if not token_scopes:
             raise RequestError("the permissions do not allow this client anything", code="invalid_scope")
         token = self._components.token_issuer.issue(
-            client_id, scopes, policy.token_lifetime_s(client_id), role, generation=generation
+            client_id, token_scopes, policy.token_lifetime_s(client_id), role, generation=generation
         )
         metrics.TOKENS_ISSUED.inc()
         return build_json_response(
@@ -173,7 +175,7 @@ class SessionEndpoints:
                 "access_token": token.token,
                 "token_type": "bearer",
                 "expires_in": token.lifetime_s,
-                "scope": " ".join(sorted(scope.value for scope in scopes)),
+                "scope": " ".join(sorted(scope.value for scope in scopes & token_scopes)),
                 "client_id": client_id,
                 "role": None if role is None else role.value,
                 "writable_graphs": None if rights.writable_graphs is None else sorted(rights.writable_graphs),

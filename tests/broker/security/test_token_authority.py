@@ -208,3 +208,12 @@ async def test_token_text_is_kept_neither_in_the_cache_nor_in_the_access_object(
 def test_configuring_neither_own_tokens_nor_an_identity_provider_raises_config_error(world):
     with pytest.raises(ConfigError, match=r"security\.provider"):
         TokenAuthority(None, world.permissions, world.revoked)
+
+
+async def test_token_runs_named_updates_only_if_it_names_the_scope_update(listed):
+    listed.write("[groups.g]\nrun = ['close']\n[clients.a]\ngroups = ['g']\nscopes = ['query']\nrun = ['move']\n")
+    listed.guarded.reload_permissions()
+    access = await listed.guarded.verify_token(issue_token(listed))
+    assert (access.scopes, access.rights.runnable_updates) == ({Scope.QUERY}, {"close", "move"})
+    access = await listed.guarded.verify_token(issue_token(listed, scopes=frozenset({Scope.QUERY})))
+    assert not access.rights.may_run("move")
