@@ -6,8 +6,10 @@ import asyncio
 import base64
 import contextlib
 
-from aiokafka import AIOKafkaProducer, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
+
+from .waiting import wait_until
 
 
 def administer(kafka, operation):
@@ -27,6 +29,13 @@ def administer(kafka, operation):
 def create_topic(kafka, name, partitions, settings=None):
     response = administer(kafka, lambda admin: admin.create_topics([NewTopic(name, partitions, 1, None, settings)]))
     assert not response.topic_errors[0][1], response
+
+
+def recreate_topic(kafka, name):
+    """Replace a topic by an empty one with one partition. A client's request may create that first."""
+    administer(kafka, lambda admin: admin.delete_topics([name]))
+    administer(kafka, lambda admin: admin.create_topics([NewTopic(name, 1, 1)]))
+    wait_until(lambda: name in administer(kafka, lambda admin: admin.list_topics()))
 
 
 def create_journal_topics(kafka, name, settings=None, snapshot_partitions=2):
@@ -52,6 +61,23 @@ def produce(kafka, topic, messages, transactional_id=None):
             await asyncio.gather(*[await producer.send(topic, **message) for message in messages])
 
     asyncio.run(run())
+
+
+def consume(kafka, topic):
+    """Return the values of the committed messages in a topic's first partition."""
+
+    async def run():
+        partition = TopicPartition(topic, 0)
+        options = {"isolation_level": "read_committed", "auto_offset_reset": "earliest", "fetch_max_wait_ms": 20}
+        async with AIOKafkaConsumer(bootstrap_servers=kafka.address, **options) as consumer:
+            consumer.assign([partition])
+            end_offset = (await consumer.end_offsets([partition]))[partition]
+            values = []
+            while await consumer.position(partition) < end_offset:
+                values += [message.value for message in (await consumer.getmany(timeout_ms=50)).get(partition, ())]
+            return values
+
+    return asyncio.run(run())
 
 
 def replay_recorded_messages(kafka, topic, partition, recorded):

@@ -1,0 +1,147 @@
+"""The columns of the table, and the base class of its rows."""
+
+from __future__ import annotations
+
+import itertools
+from abc import ABC, abstractmethod
+from typing import NamedTuple
+
+from support.value_histories import HTTP
+from support.waiting import wait_until
+
+from .link import HOST
+
+COLUMNS = (
+    "down_at_start",  # the peer refuses connections when the broker starts
+    "dies_later",  # the peer closes its connections and refuses new ones
+    "is_silent",  # the peer accepts connections and data, but never responds
+    "refuses_one",  # one message can never be accepted, and must not hold up the others
+    "lost_position",  # the peer no longer has the session, the offset or the records from which to continue
+    "no_effect",  # messages arrive, but none of them takes effect
+)
+TIMEOUT_S = 2  # for the settings that decide when a peer counts as silent
+
+
+class CannotOccur(NamedTuple):
+    """The content of a cell whose fault does not exist for its row."""
+
+    reason: str
+
+
+class Row(ABC):
+    """A path on which numbered data moves between a broker and a peer. Each cell gets a new instance.
+
+    A subclass starts the peer in `__init__`, and sets `link` to the `Link` by which the broker reaches it. It has a
+    method or a `CannotOccur` for each column. The first three columns need only the link, and are inherited.
+
+    Attributes:
+        covers: The kinds that the row stands for, from `list_kinds` in `test_table.py`.
+        part: The component under which `/health` reports the path's problems.
+        outage_cause: A text that the problem must have while the peer is unreachable.
+        quick: The columns that `make test` runs.
+        broker: The program whose `/health` is watched.
+        expected: The numbers that must arrive, each once.
+    """
+
+    covers = ()
+    part = ""
+    outage_cause = HOST
+    quick = ()
+
+    def __init__(self, site):
+        self.site = site
+        self.link = self.broker = None
+        self.expected = []
+        self._numbers = itertools.count(1)
+
+    @abstractmethod
+    def start(self):
+        """Start the broker, and set `broker`."""
+
+    @abstractmethod
+    def send(self, numbers):
+        """Put numbers into the near end of the path. This must also work while the link is down."""
+
+    @abstractmethod
+    def read(self):
+        """Return the numbers at the far end of the path, with any repetitions."""
+
+    def wait_until_connected(self):
+        """Wait until the path has made its first contact, if data that is sent earlier is not meant to arrive."""
+        self.expect_health()
+
+    def read_health(self):
+        return HTTP.get(f"{self.broker.http}/health").json()
+
+    # --- steps --------------------------------------------------------------------------------------------------
+
+    def take_numbers(self, count=3):
+        """Return unused numbers, without expecting them."""
+        return list(itertools.islice(self._numbers, count))
+
+    def send_more(self, count=3):
+        """Send further numbers, which must arrive."""
+        numbers = self.take_numbers(count)
+        self.expected += numbers
+        self.send(numbers)
+
+    def start_working(self):
+        """Start the broker, and check that the path works."""
+        self.start()
+        self.wait_until_connected()
+        self.expect_recovery()
+
+    def expect_delivery(self):
+        """Wait until the expected numbers have arrived, and check that each did so once, and no other."""
+        wait_until(lambda: set(self.read()) >= set(self.expected), message=self._describe)
+        assert sorted(self.read()) == self.expected, self._describe()
+
+    def expect_problem(self, *causes, part=None):
+        """Wait until `/health` reports the part, with a reason that has each of `causes`."""
+
+        def is_reported():
+            problem = self.read_health()["problems"].get(part or self.part)
+            return problem is not None and all(cause in problem["reason"] for cause in causes)
+
+        wait_until(is_reported, message=lambda: f"no problem with {causes}; {self._describe()}")
+
+    def expect_health(self):
+        wait_until(lambda: self.read_health()["status"] == "ok", message=self._describe)
+
+    def expect_recovery(self):
+        """Check that further numbers arrive after all earlier ones, and that `/health` has no problem."""
+        self.send_more()
+        self.expect_delivery()
+        self.expect_health()
+
+    def _describe(self):
+        return f"expected {self.expected}, read {self.read()}, problems {self.read_health()['problems']}"
+
+    # --- cells --------------------------------------------------------------------------------------------------
+
+    def down_at_start(self):
+        self.link.cut()
+        self.start()
+        self.send_before_first_contact()
+        self.expect_problem(self.outage_cause)
+        self.link.restore()
+        self.wait_until_connected()
+        self.expect_recovery()
+
+    def send_before_first_contact(self):
+        self.send_more()
+
+    def dies_later(self):
+        self._survive(self.link.cut)
+
+    def is_silent(self):
+        self._survive(self.link.silence)
+
+    def _survive(self, begin_outage):
+        self.start_working()
+        begin_outage()
+        self.send_more()
+        self.expect_problem(self.outage_cause)
+        self.link.restore()
+        self.expect_delivery()  # without further data to push it
+        self.expect_recovery()

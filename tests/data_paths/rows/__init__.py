@@ -1,0 +1,1 @@
+"""The rows of the table. The table finds every subclass of `Row` that these modules define."""

@@ -1,0 +1,78 @@
+"""The brokers, servers and links of one cell of the table."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+
+from support.applications import MOSQUITTO, Mosquitto
+from support.kafka import RunningKafka
+from support.requirements import missing
+from support.running import RunningBroker
+
+from .link import KafkaLink, Link
+
+
+class SharedKafka:
+    """The Kafka server of all cells, which starts when the first one needs it."""
+
+    def __init__(self, folder):
+        self._folder = folder
+        self._lock = threading.Lock()
+        self._running = None
+
+    def get(self):
+        with self._lock:
+            self._running = self._running or RunningKafka.start(self._folder)
+            return self._running
+
+    def close(self):
+        if self._running is not None:
+            self._running.kill()
+
+
+class Site(contextlib.ExitStack):
+    """The owner of all that a cell starts. `name` is unique, and can name a topic in Kafka."""
+
+    def __init__(self, folder, shared_kafka):
+        super().__init__()
+        self.folder = folder
+        self.name = folder.name
+        self._shared_kafka = shared_kafka
+        self._programs = []
+
+    @property
+    def kafka(self):
+        return self._shared_kafka.get()
+
+    def start_broker(self, *settings, data="data"):
+        """Start a broker with `KEY=VALUE` settings, on the data directory named `data` unless that is None."""
+        arguments = [f"--set={setting}" for setting in settings]
+        if data is not None:
+            arguments += ["--data", str(self.folder / data)]
+        return self.adopt(RunningBroker.start(*arguments, memory=False))
+
+    def adopt(self, program):
+        """Return a `RunningProgram`, which is killed when the cell ends."""
+        self._programs.append(program)
+        self.callback(program.kill)
+        return program
+
+    def start_mosquitto(self, *settings):
+        if MOSQUITTO is None:
+            missing("the program mosquitto")
+        mosquitto = Mosquitto(self.folder, *settings)
+        self.callback(mosquitto.stop)
+        return mosquitto
+
+    def link_to(self, port, link_class=Link):
+        link = link_class(port)
+        self.callback(link.cut)
+        return link
+
+    def link_to_kafka(self):
+        return self.link_to(int(self.kafka.address.rpartition(":")[2]), KafkaLink)
+
+    def read_logs(self):
+        """Return the end of the log of each program that has not been stopped."""
+        return "\n".join(f"--- log\n{each.log[-3000:]}" for each in self._programs if each.log_path.exists())
