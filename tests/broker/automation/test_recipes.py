@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.automation import SENSOR_PREFIXES, AutomatedBroker
-from support.clocked import time_literal
+from support.clocked import SECOND, START, time_literal
 
 PAGE = (Path(__file__).parents[3] / "docs" / "use" / "alarms.md").read_text(encoding="utf-8")
 ALARM_RECIPE = "2. Define the condition"
@@ -36,8 +36,11 @@ def start(tmp_path):
     return start_broker
 
 
-def set_temperature(broker, value):
-    broker.update(f"DELETE WHERE {{ :a <urn:t> ?t }} ; INSERT DATA {{ :a <urn:t> {value} }}")
+def set_temperature(broker, value, age_s=0):
+    time = time_literal((broker.now - START) / SECOND - age_s)
+    broker.update(
+        f"DELETE WHERE {{ :a <urn:t> ?t ; <urn:at> ?at }} ; INSERT DATA {{ :a <urn:t> {value} ; <urn:at> {time} }}"
+    )
 
 
 def test_alarm_clears_and_is_raised_again(start):
@@ -63,6 +66,25 @@ def test_delayed_alarm_ignores_a_short_peak_and_clears_without_its_limit(start):
             assert broker.select(ALARM_COUNTS) == [expected]
         broker.update("DELETE DATA { :a :limit 30 }")
         assert broker.select(ALARM_COUNTS) == ["1 1"]
+
+
+@pytest.mark.parametrize(
+    ("values_by_age_s", "expected"),
+    [
+        ({900: 31, 870: 31, 841: 20}, "0 0"),
+        ({900: 31, 870: 31, 840: 31}, "1 0"),
+        ({900: 31, 870: 31, 840: 31, 810: 20}, "1 1"),
+        ({900: 31, 840: 20}, "1 1"),
+        ({900: 31, 870: 20, 800: 31, 770: 20}, "0 0"),
+    ],
+)
+def test_delay_of_waiting_readings_is_measured_by_their_times(start, values_by_age_s, expected):
+    with start(ALARM_RECIPE) as broker:
+        broker.update('INSERT DATA { :a :limit 30 ; :delay "PT1M"^^xsd:duration }')
+        for age_s, value in values_by_age_s.items():
+            set_temperature(broker, value, age_s)
+            broker.advance(0.01)
+        assert broker.select(ALARM_COUNTS) == [expected]
 
 
 def test_counter_counts_each_event_once(start):
