@@ -41,6 +41,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           DirectoryInUse                   another process has locked the data directory
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
+          EndpointRefusedUpdate            it takes other updates
         SubscriptionEvaluationFailed  500
       CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
         EvaluationTooSlow
@@ -342,10 +343,14 @@ class DirectoryInUse(StoreError):
 
 
 class EndpointError(EngineError):
-    """The remote SPARQL endpoint refused the request, or could not be reached."""
+    """The remote SPARQL endpoint refused the request with `endpoint_status`, or could not be reached."""
 
     code = "sparql11_endpoint"
     status = 502
+
+    def __init__(self, description: str, *, code: str | None = None, endpoint_status: int | None = None) -> None:
+        super().__init__(description, code=code)
+        self.endpoint_status = endpoint_status
 
 
 class EndpointUnavailable(EndpointError):
@@ -354,10 +359,21 @@ class EndpointUnavailable(EndpointError):
     `is_reachable` is true if the endpoint responded at all. `retry_after_s` is the delay that it asked for, if any.
     """
 
-    def __init__(self, description: str, *, is_reachable: bool = False, retry_after_s: float | None = None) -> None:
-        super().__init__(description)
+    def __init__(
+        self,
+        description: str,
+        *,
+        is_reachable: bool = False,
+        retry_after_s: float | None = None,
+        endpoint_status: int | None = None,
+    ) -> None:
+        super().__init__(description, endpoint_status=endpoint_status)
         self.is_reachable = is_reachable
         self.retry_after_s = retry_after_s
+
+
+class EndpointRefusedUpdate(EndpointError):
+    """The remote SPARQL endpoint has failed one update, although it accepts an empty one."""
 
 
 class SubscriptionEvaluationFailed(EngineError):

@@ -7,6 +7,7 @@ import math
 import re
 import time
 from collections.abc import Generator
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +16,15 @@ import httpx
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
+    Conflict,
     EndpointError,
+    EndpointRefusedUpdate,
     EndpointUnavailable,
     MalformedRequest,
     RequestError,
+    RequestTooLarge,
     StoreError,
+    ValidationFailed,
 )
 from triplewire.broker.outbound.http import create_http_client
 from triplewire.broker.redaction import describe_unreadable_secret, redact_url
@@ -34,6 +39,11 @@ _HTTP_METHOD_PROBE_TIMEOUT_S = 5.0
 _TEMPORARY_ERROR_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
 # Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
 _TRANSACTION_CONFLICT_REGEX = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
+# An update with one of these statuses cannot succeed as it is. RDF4J answers a violated shape with 409.
+_UPDATE_REFUSALS_BY_STATUS = {409: Conflict, 413: RequestTooLarge, 422: ValidationFailed}
+# These statuses say nothing about the request that got them.
+_STATUS_CODES_OF_ENDPOINT_TROUBLE = frozenset({401, 407, 408, 429, 502, 503, 504})
+_EMPTY_UPDATE = "INSERT DATA {}"
 _MAX_ROWS_HEADER = "x-sparql-maxrows"
 _BEARER_PREFIX = "bearer "
 
@@ -100,13 +110,45 @@ class EndpointConnection:
         self._is_http_method_known_to_work = True
 
     def send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
-        """Send an update and wait for its response. This raises the same exceptions as `send_query`."""
+        """Send an update and wait for its response.
+
+        Raises:
+            RequestError: The endpoint says that the update is at fault.
+            EndpointRefusedUpdate: The endpoint fails the update without saying so, but accepts an empty one.
+            EndpointError: The endpoint takes no updates at the moment, or may not have got this one.
+        """
+        try:
+            self._post_update(text, dataset_parameters)
+        except EndpointError as error:
+            status = error.endpoint_status
+            if status is None or status in _STATUS_CODES_OF_ENDPOINT_TROUBLE or _asks_for_retry(error):
+                raise
+            if status in _UPDATE_REFUSALS_BY_STATUS:
+                raise _UPDATE_REFUSALS_BY_STATUS[status](error.description) from error
+            # Oxigraph answers 500 if a graph does not exist, and other stores 403 if it may not be written.
+            if self._accepts_empty_update(dataset_parameters):
+                raise EndpointRefusedUpdate(error.description) from error
+            raise
+
+    def _accepts_empty_update(self, dataset_parameters: list[tuple[str, str]]) -> bool:
+        try:
+            self._post_update(_EMPTY_UPDATE, dataset_parameters)
+        except RequestError:  # the endpoint works, but its parser wants some data
+            return True
+        except EndpointError:
+            return False
+        return True
+
+    def _post_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
         method = self._config.update_method
         operation = ("update", text)
         request = self._build_request(
             self._update_url, method, operation, dataset_parameters, "application/json, */*;q=0.5"
         )
-        self._send_with_retries(request, self._update_auth, once=False).close()
+        response = self._send_with_retries(request, self._update_auth, once=False)
+        # Only a connection whose response was read is used again. The status has already confirmed the update.
+        with closing(response), suppress(httpx.HTTPError):
+            response.read()
 
     def record_outage(self, error: BrokerError) -> None:
         """Consider the endpoint down until a request succeeds."""
@@ -195,9 +237,12 @@ class EndpointConnection:
             raise RequestError(f"Parsing failed: {body:.500}", code="parsing failed")
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
         if response.status_code not in _TEMPORARY_ERROR_STATUS_CODES:
-            raise EndpointError(failure)
+            raise EndpointError(failure, endpoint_status=response.status_code)
         temporary_error = EndpointUnavailable(
-            failure, is_reachable=True, retry_after_s=_parse_retry_delay(response, body)
+            failure,
+            is_reachable=True,
+            retry_after_s=_parse_retry_delay(response, body),
+            endpoint_status=response.status_code,
         )
         if response.is_server_error:
             self._record_failure(temporary_error)
@@ -206,6 +251,10 @@ class EndpointConnection:
     def _record_failure(self, error: BrokerError) -> None:
         self.last_error = error.description
         self.next_availability_probe_at = time.monotonic() + _AVAILABILITY_PROBE_INTERVAL_S
+
+
+def _asks_for_retry(error: EndpointError) -> bool:
+    return isinstance(error, EndpointUnavailable) and error.retry_after_s is not None
 
 
 def _reject_partial_results(response: httpx.Response) -> httpx.Response:

@@ -22,12 +22,14 @@ class StubEndpoint:
         self.headers = {}
         self.answer = (200, "application/sparql-results+json", json.dumps(ROWS))
         self.asked = []
+        self.client_ports = set()
         stub = self
 
         class Handler(BaseHTTPRequestHandler):
             def handle_any(self):
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 stub.asked.append((self.command, self.path, dict(self.headers), body.decode()))
+                stub.client_ports.add(self.client_address[1])
                 status, kind, text = stub.answer(body.decode()) if callable(stub.answer) else stub.answer
                 data = text if isinstance(text, bytes) else text.encode()
                 self.send_response(status)

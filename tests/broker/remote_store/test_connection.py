@@ -8,7 +8,7 @@ import logging
 import pytest
 from support.stores import remote
 
-from triplewire.broker.errors import EndpointError, EndpointUnavailable, StoreError
+from triplewire.broker.errors import EndpointError, EndpointRefusedUpdate, EndpointUnavailable, RequestError, StoreError
 from triplewire.broker.model import Query, Update
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
@@ -58,7 +58,47 @@ def test_request_that_the_endpoint_answers_with_403_is_not_retried(stub, stub_st
     stub.answer = (403, "text/plain", "no")
     with pytest.raises(EndpointError, match="answered 403: no"):
         stub_store.apply_update(INSERT)
-    assert len(stub.asked) == 1
+    assert count_inserts(stub) == 1
+
+
+def count_inserts(stub):
+    return sum(INSERT.sparql in body for *_, body in stub.asked)
+
+
+@pytest.mark.parametrize("status", [409, 413, 422])
+def test_client_gets_the_status_with_which_the_endpoint_blames_its_update(stub, stub_store, status):
+    fail_next_request(stub, status)
+    with pytest.raises(RequestError) as caught:
+        stub_store.apply_update(INSERT)
+    assert (caught.value.status, len(stub.asked)) == (status, 1)
+
+
+@pytest.mark.parametrize("status", [403, 404, 500])
+def test_update_is_at_fault_only_if_the_endpoint_accepts_an_empty_one(stub, stub_store, status):
+    fail_next_request(stub, status)
+    with pytest.raises(EndpointRefusedUpdate):
+        stub_store.apply_update(INSERT)
+    assert not stub_store.last_error
+    stub.answer = (status, "text/plain", "no")
+    with pytest.raises(EndpointError) as caught:
+        stub_store.apply_update(INSERT)
+    assert not isinstance(caught.value, EndpointRefusedUpdate)
+
+
+@pytest.mark.parametrize("status", [401, 502, 503, 504])
+def test_update_is_not_at_fault_for_a_passing_outage(stub, stub_store, status):
+    fail_next_request(stub, status)
+    with pytest.raises(EndpointError) as caught:
+        stub_store.apply_update(INSERT)
+    assert not isinstance(caught.value, EndpointRefusedUpdate)
+
+
+def test_updates_share_a_connection(stub, stub_store):
+    stub.server.RequestHandlerClass.protocol_version = "HTTP/1.1"
+    for _ in range(5):
+        stub_store.apply_update(INSERT)
+    assert len(stub.client_ports) == 1
+    stub_store.close()
 
 
 # --- credentials ------------------------------------------------------------------------------------------------
