@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import (
@@ -57,6 +57,7 @@ from .core import RequestExecutor
 from .job_order import JobLanes
 from .result_stream import call_on_loop
 from .rollback import cancel_out_notifications, ends_rollback
+from .series import UpdateSeries, execute_series
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -72,6 +73,8 @@ class CoreCall:
     run: Callable[[], CoreRequestOutcome]
 
 
+JobRequest: TypeAlias = CoreRequest | CoreCall | UpdateSeries
+
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
 _REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
 
@@ -80,7 +83,7 @@ _REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTask
 class CoreJob:
     """A request for the core, with the future through which its sender receives the result."""
 
-    request: CoreRequest | CoreCall
+    request: JobRequest
     result_future: asyncio.Future[UpdateResult | None]
     enqueued_at: float
     trace: Trace | None = None
@@ -181,10 +184,15 @@ class CoreThread:
         timeout_s = self._config.timeout_s
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
             return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
+        if isinstance(job.request, UpdateSeries):
+            return execute_series(job.request, self._execute_update)
         execute = self.executor.execute_request
         if job.trace is not None:
             execute = partial(execute, trace=job.trace)
         return call_core_catching_errors(f"{type(job.request).__name__} request", partial(execute, job.request))
+
+    def _execute_update(self, update: Update) -> CoreRequestOutcome | BrokerError:
+        return call_core_catching_errors("Update request", partial(self.executor.execute_request, update))
 
     # --- on the sync thread -------------------------------------------------------------------------------------
 
@@ -215,7 +223,7 @@ class CoreThread:
             # The refusal may rest on data that is out of date, so the next writer decides.
             outcome = NotTheJournalWriter("this broker is no longer the writer; nothing has changed")
         self._jobs_awaiting_rollback.append((job, outcome))
-        if not isinstance(job.request, CoreCall) and ends_rollback(job.request):
+        if not isinstance(job.request, CoreCall | UpdateSeries) and ends_rollback(job.request):
             self._finish_jobs_after_rollback()
 
     def _finish_jobs_after_rollback(self) -> None:
@@ -249,7 +257,7 @@ class CoreThread:
         self._on_finished()
 
 
-def _is_from_subscriber(request: CoreRequest | CoreCall) -> bool:
+def _is_from_subscriber(request: JobRequest) -> bool:
     if isinstance(request, SubscribeRequest):
         return not request.is_internal
     return isinstance(request, (UnsubscribeRequest, SubscriberLeft))

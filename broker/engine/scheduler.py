@@ -12,6 +12,7 @@ it:
 - `write_queue.py` admits updates, subscribes and unsubscribes, and delivers their outcomes in order.
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time.
+- `series.py` lets several updates of one sender share a turn on that thread.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
 - `send_queues.py` holds the subscribers' send queues, and `resumable.py` those of lost connections.
@@ -58,6 +59,7 @@ from .query_pool import QueryThreadPool
 from .result_stream import QueryResultStream
 from .resumable import LostConnectionRegistry, SendQueue
 from .send_queues import SendQueueRegistry
+from .series import UpdateSeries
 from .small_queries import SmallQueryEvaluator
 from .write_admission import WriteAdmission
 from .write_queue import WriteQueue
@@ -139,6 +141,14 @@ class Scheduler:
             if result is not None:
                 return result
         return await self._write_queue.enqueue(request, bulk=bulk)
+
+    async def submit_series(self, series: UpdateSeries) -> None:
+        """Implement `SeriesExecutor`. The store must be the embedded one."""
+        if not self.write_admission.is_open:
+            await self.write_admission.admit(is_internal=False)
+        self._raise_if_closing()
+        self._write_queue.check_capacity(series)
+        await self._write_queue.enqueue(series)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:
         """Queue an update and return the future of its result, for callers that are not coroutines.

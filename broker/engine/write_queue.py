@@ -31,7 +31,6 @@ from triplewire.broker.errors import BrokerError, ShuttingDown, TooManyRequests
 from triplewire.broker.model import (
     ClockTick,
     CoreOutputMessage,
-    CoreRequest,
     CoreRequestOutcome,
     FollowUp,
     GraphStoreWrite,
@@ -51,13 +50,14 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import RequestExecutor
-from .core_thread import CoreCall, CoreJob, CoreThread
+from .core_thread import CoreJob, CoreThread, JobRequest
 from .counters import SchedulerStatistics
 from .result_stream import call_on_loop
 from .send_queues import SendQueueRegistry
+from .series import UpdateSeries
 from .tick_timer import ClockTickTimer
 
-_REQUESTS_THAT_MAY_WRITE = (Update, GraphStoreWrite, HistoryEditRequest, JournalReplayRequest, ClockTick)
+_REQUESTS_THAT_MAY_WRITE = (Update, UpdateSeries, GraphStoreWrite, HistoryEditRequest, JournalReplayRequest, ClockTick)
 
 
 class WriteQueue:
@@ -104,7 +104,7 @@ class WriteQueue:
 
     # --- admission ----------------------------------------------------------------------------------------------
 
-    def check_capacity(self, request: CoreRequest) -> None:
+    def check_capacity(self, request: JobRequest) -> None:
         """Raise TooManyRequests if the queue has no room for a client's request."""
         # Subscribes and other requests each have the whole size, so that neither kind can lock out the other.
         pending_count = self._pending_subscribe_count
@@ -115,7 +115,7 @@ class WriteQueue:
             raise TooManyRequests(f"Too many pending requests: {pending_count} (scheduler.queue_size)")
 
     def enqueue(
-        self, request: CoreRequest | CoreCall, *, bulk: bool = False, resumes_from: SubscriberId | None = None
+        self, request: JobRequest, *, bulk: bool = False, resumes_from: SubscriberId | None = None
     ) -> asyncio.Future[UpdateResult | None]:
         """Queue a request without checking the capacity, and return the future of its result.
 
@@ -212,8 +212,11 @@ class WriteQueue:
         self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
         if outcome.update_result is not None:
-            self._statistics.update_count += 1
-            self.update_latency_histogram.observe(time.monotonic() - job.enqueued_at)
+            update_count = len(job.request.results) if isinstance(job.request, UpdateSeries) else 1
+            self._statistics.update_count += update_count
+            latency_s = time.monotonic() - job.enqueued_at
+            for _ in range(update_count):
+                self.update_latency_histogram.observe(latency_s)
         if job.disk_sync_error is not None:
             self._fail_job_future(job, job.disk_sync_error)
         elif not job.result_future.cancelled():

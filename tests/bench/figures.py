@@ -19,6 +19,7 @@ BENCHMARKS = {
     "drasi": ("test_similar_queries.py", "", {}),
     "joins": ("test_joins.py", "", {}),
     "readings": ("test_readings.py", "", {}),
+    "input-on-kafka": ("test_input_on_kafka.py", "", {}),
     "tutorial": ("test_tutorial_reading.py", "", {}),
     "reload": ("test_reload.py", "", {}),
     "latency": ("test_round_trip.py", "latency and 0", {}),

@@ -6,13 +6,14 @@ from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError, RequestError, RequestTooLarge
 from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.connectors.message import InputMessage
 
@@ -30,6 +31,7 @@ from .snapshot import load_before_update
 from .values import ValueReader
 
 _MIN_EXCERPT_BODY_BYTES = 4096
+_KEYWORDS_BEFORE_GRAPH = ("GRAPH", "WITH", "ADD", "COPY", "MOVE", "TO", "SILENT")
 
 
 class MessageToUpdateConverter:
@@ -38,7 +40,8 @@ class MessageToUpdateConverter:
     The template is the setting `update` or an update in a JSAP file, and the variables are its forced bindings.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
-    instantiated once per element. Two converters with the same `digest` build the same updates.
+    instantiated once per element. Two converters with the same `digest` build the same updates. `has_variable_graph`
+    says whether the graphs of the update can differ between messages.
     """
 
     def __init__(self, path: str, config: InputConfig, broker_config: Config | None = None) -> None:
@@ -72,6 +75,7 @@ class MessageToUpdateConverter:
         self._time_name = config.newest_by.removeprefix("?")
         self._required_names = [name for name, variable in self._update_variables.items() if variable.is_required]
         sparql = self._profile.updates[self._update_id].sparql
+        self.has_variable_graph = _has_variable_graph(sparql)
         check_readings(path, config, sparql, self._value_reader.time_names, broker_config or Config())
 
     def convert(self, message: InputMessage, element_ids: Container[str] | None = None) -> ConvertedMessage:
@@ -169,3 +173,10 @@ class MessageToUpdateConverter:
             return parse_reading_time(str(value.get("value") if isinstance(value, dict) else value))
         except ValueError:
             raise ValueError(f"?{self._time_name}: newest_by needs a time in the years 1 to 9999") from None
+
+
+def _has_variable_graph(sparql: str) -> bool:
+    return any(
+        token.kind == "variable" and previous.is_keyword(*_KEYWORDS_BEFORE_GRAPH)
+        for previous, token in pairwise(tokens(sparql))
+    )

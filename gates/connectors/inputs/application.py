@@ -64,6 +64,19 @@ async def apply_elements(
             return True
 
 
+def build_plain_request(message: ConvertedMessage) -> Elements | None:
+    """Return the request for a message's pending elements, or None if the message needs `apply_elements`."""
+    pending = message.pending
+    if message.before is not None or (len(pending) < len(message.elements) and message.unstored):
+        return None
+    return _build_request(pending, None, must_match=not message.filters)
+
+
+def record_plain_result(message: ConvertedMessage, result: UpdateResult) -> None:
+    """Give the elements their outcomes, after the store has written the request from `build_plain_request`."""
+    _assign_outcomes(message.pending, result, must_match=False)
+
+
 def _build_request(elements: Sequence[Element], before: Update | None, *, must_match: bool = False) -> Elements:
     updates = [element.update for element in elements if element.update is not None]
     return Elements(updates, before, [element.time for element in elements if element.time is not None], must_match)

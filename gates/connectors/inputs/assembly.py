@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from triplewire.broker.config.connector_kinds import FEED, POST
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.transports.loading import create_source
@@ -32,7 +34,7 @@ def assemble_input(
         ConfigError: A file or a library is missing.
     """
     switch = SettingsSwitch(settings)
-    keyed_writes = KeyedWrites(writes, recognizes_keys)
+    keyed_writes = KeyedWrites(writes, recognizes_keys, switch)
     if settings.config.kind is POST:
         return _assemble_for_posts(name, switch, state, keyed_writes)
     assemble = _assemble_for_feed if settings.config.kind is FEED else _assemble_for_topic
@@ -69,9 +71,7 @@ def _assemble_for_feed(
     switch.add_listener(lambda settings: source.restart(settings.config.every_s))
     ledger = InputLedger(name, state, switch, mask=SecretMask(source.client.secrets), reports_last_refusal=True)
     attempts = Attempts(name, switch)
-    submitter = UpdateSubmitter(
-        KeyedWrites(JournaledKeyExecutor(writes.executor), writes.recognizes_keys), switch, attempts
-    )
+    submitter = UpdateSubmitter(replace(writes, executor=JournaledKeyExecutor(writes.executor)), switch, attempts)
     applier = FeedApplier(OrderedApplier(submitter, state, ledger, attempts), state, ledger, attempts)
     intake = SourceIntake(source, applier, switch, ledger, attempts)
     retrier = SetAsideRetrier(state, switch, ledger, writes, source.is_settled)

@@ -6,13 +6,15 @@ import json
 import uuid
 from dataclasses import dataclass, replace
 
-from triplewire.broker.errors import BrokerError, IdempotencyKeyReused
+from triplewire.broker.engine.series import SeriesExecutor
+from triplewire.broker.errors import BrokerError, Forbidden, IdempotencyKeyReused
 from triplewire.broker.model import Elements, Update, UpdateResult
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.update.combined import build_element_update
 from triplewire.gates.sparql.update import WriteExecutor
 
-from .refusals import is_broker_trouble
+from .refusals import GraphValueForbidden, is_broker_trouble
+from .settings import SettingsSwitch
 
 
 def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
@@ -29,11 +31,24 @@ class KeyedWrites:
 
     executor: WriteExecutor
     recognizes_keys: bool
+    settings: SettingsSwitch
+
+    def find_series_executor(self) -> SeriesExecutor | None:
+        """Return the executor if it can apply a series, which a follower and a remote store cannot."""
+        return self.executor if self.recognizes_keys and isinstance(self.executor, SeriesExecutor) else None
 
     async def submit(self, key: str, elements: Elements, rights: Rights = ALL_RIGHTS) -> UpdateResult | None:
         """Apply some elements as one update, or raise `BrokerError`."""
         update = _decode_sender_key(build_element_update(elements, key))
-        return await self.executor.submit(update if rights is ALL_RIGHTS else replace(update, rights=rights))
+        if rights != ALL_RIGHTS:
+            return await self.executor.submit(replace(update, rights=rights))
+        try:
+            return await self.executor.submit(update)
+        except BrokerError as error:
+            # If the update always writes the same graphs, the fault is in the settings or in a follower's rights.
+            if error.code == Forbidden.code and self.settings.current.converter.has_variable_graph:
+                raise GraphValueForbidden(error.description) from error
+            raise
 
     async def was_applied(self, key: str) -> bool:
         """Return whether an update with a key was applied.

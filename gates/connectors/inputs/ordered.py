@@ -3,8 +3,10 @@
 The messages that were received together are converted together, and one transaction persists their idempotency keys.
 After a reload, those that are still pending are converted again, and keep their keys.
 
-The updates are submitted strictly one after the other, because the store takes a key's number as proof that all lower
-numbers were applied. With the setting `batch`, several messages form one update under the key of the last one.
+The updates are applied strictly in order, because the store takes a key's number as proof that all lower numbers were
+applied. Waiting messages that need no special care are submitted as a series (`broker/engine/series.py`), which ends
+at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
+messages form one update under the key of the last one, and there are no series.
 
 A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
 is applied. `application.py` does the same for single elements.
@@ -12,15 +14,17 @@ is applied. `application.py` does the same for single elements.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 
 from triplewire.broker.errors import UpdateTimedOut
+from triplewire.broker.model import Elements
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
-from .application import apply_elements
+from .application import apply_elements, build_plain_request, record_plain_result
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryState
 from .ledger import InputLedger, describe_dropped
@@ -41,12 +45,28 @@ class OrderedApplier:
         self._attempts = attempts
 
     async def apply_next(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
-        """Convert the pending deliveries with `settings` if that is still to do, and apply their first batch."""
+        """Convert the pending deliveries with `settings` if that is still to do, and apply the first few."""
         if deliveries[0].converted_with is not settings:
             await self._convert(list(_select_pending(deliveries)), settings)
-        if batch := _take_batch(deliveries, settings.config.batch):
-            with suppress(SettingsReplaced):
+        with suppress(SettingsReplaced):
+            if settings.config.batch == 1 and await self._apply_series(deliveries):
+                return
+            if batch := _take_batch(deliveries, settings.config.batch):
                 await self._apply_batch(batch)
+
+    async def _apply_series(self, deliveries: Sequence[Delivery]) -> bool:
+        """Apply the first pending deliveries as a series, if they can form one. Return whether any was applied."""
+        requests = list(islice(_build_plain_requests(deliveries), self._submitter.max_series_length))
+        if len(requests) < 2:
+            return False
+        results = await self._submitter.submit_series(requests)
+        for (delivery, _), result in zip(requests, results, strict=False):
+            if result.was_already_applied:
+                self._finish_redelivered(delivery)
+            else:
+                record_plain_result(_get_converted(delivery), result)
+                self._finish_applied(delivery)
+        return bool(results)
 
     async def _convert(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
         """Give the deliveries their keys and updates, and finish those that are refused or were applied before."""
@@ -118,10 +138,13 @@ class OrderedApplier:
             return
         for delivery in _select_pending(batch):
             if is_new:
-                delivery.state = DeliveryState.APPLIED
-                self._ledger.count_applied(_get_converted(delivery))
+                self._finish_applied(delivery)
             else:
                 self._finish_redelivered(delivery)
+
+    def _finish_applied(self, delivery: Delivery) -> None:
+        delivery.state = DeliveryState.APPLIED
+        self._ledger.count_applied(_get_converted(delivery))
 
     def _finish_redelivered(self, delivery: Delivery) -> None:
         delivery.state = DeliveryState.APPLIED
@@ -174,6 +197,16 @@ def _get_converted(delivery: Delivery) -> ConvertedMessage:
 
 def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
     return (delivery for delivery in deliveries if delivery.state is DeliveryState.PENDING)
+
+
+def _build_plain_requests(deliveries: Iterable[Delivery]) -> Iterator[tuple[Delivery, Elements]]:
+    """Yield the pending deliveries with their requests, up to the first that must be submitted alone."""
+    for position, delivery in enumerate(_select_pending(deliveries)):
+        request = None if delivery.needs_own_attempt else build_plain_request(_get_converted(delivery))
+        if request is None or not (request.updates or position):
+            return
+        if request.updates:  # a message that is filtered out needs no update, and so need not interrupt the series
+            yield delivery, request
 
 
 def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delivery]:

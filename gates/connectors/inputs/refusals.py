@@ -14,6 +14,8 @@ from http import HTTPStatus
 from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
+    EndpointRefusedUpdate,
+    Forbidden,
     Overloaded,
     RequestError,
     RequestTooLarge,
@@ -37,9 +39,13 @@ _ALWAYS_LOGGED_REFUSALS = 5
 _LOG_INTERVAL_S = 60.0
 
 
+class GraphValueForbidden(Forbidden):
+    """The values of a message name a graph that may not be written."""
+
+
 def is_broker_trouble(error: Exception) -> bool:
     """Return whether an update failed for a reason that has nothing to do with its message, and must be retried."""
-    if isinstance(error, UpdateTimedOut):
+    if isinstance(error, UpdateTimedOut | GraphValueForbidden | EndpointRefusedUpdate):
         return False
     return isinstance(error, Overloaded | StoreError | EndpointError) or (
         isinstance(error, BrokerError)
@@ -57,7 +63,8 @@ def is_message_fault(error: Exception) -> bool:
 
 def describe_refusal(error: Exception) -> str:
     """Return the reason for a refusal, as a short text that can be stored."""
-    reason = error.description if isinstance(error, RequestError | UpdateTimedOut) else repr(error)
+    has_description = isinstance(error, RequestError | UpdateTimedOut | EndpointRefusedUpdate)
+    reason = str(error) if has_description else repr(error)
     return reason[:300].encode(errors="backslashreplace").decode()  # JSON can contain lone surrogates
 
 

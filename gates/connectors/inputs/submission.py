@@ -4,6 +4,7 @@ the update fails because                   attempts
 the broker is overloaded or cannot write   any number
 of its message                             one
 of an internal error                       three
+a remote store fails only this update      three
 its own work exceeds `limits.update_s`     three; but one for a batch, or if the previous update was given up
 
 An update that times out has held up all other clients. So the input then waits for as long as the attempt has taken.
@@ -13,11 +14,15 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+import uuid
+from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import count
 
-from triplewire.broker.errors import UpdateTimedOut
+from triplewire.broker.engine.series import UpdateSeries
+from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Elements, UpdateResult
+from triplewire.broker.update.combined import build_element_update
 
 from .attempts import Attempts
 from .delivery import Delivery
@@ -26,6 +31,7 @@ from .refusals import is_broker_trouble, is_message_fault
 from .settings import InputSettings, SettingsSwitch
 
 _MAX_ATTEMPTS = 3
+_MIN_SERIES_LENGTH = 8
 
 
 class SettingsReplaced(Exception):
@@ -42,7 +48,51 @@ class UpdateSubmitter:
         self._timeout_count = 0  # of single messages, since the last success
         self._cooldown_ends_at = 0.0
         self._is_journaled = False  # whether the last update got a record, for which it had to wait
+        self._series_executor = writes.find_series_executor()
+        self._last_series_length = 0
+        self._temporary_keys = _generate_keys()
         settings.add_listener(self._forget_timeouts)
+
+    @property
+    def max_series_length(self) -> int:
+        """The number of updates that are worth building for the next series. It is 0 while they must go alone."""
+        if self._series_executor is None or self._timeout_count:
+            return 0
+        return _MIN_SERIES_LENGTH + 2 * self._last_series_length
+
+    async def submit_series(self, requests: Sequence[tuple[Delivery, Elements]]) -> list[UpdateResult]:
+        """Try once to apply each message as an update of its own. Return the results of the first few, or of none.
+
+        Raises:
+            SettingsReplaced: The messages must be converted again.
+        """
+        assert self._series_executor is not None
+        deliveries = [delivery for delivery, _ in requests]
+        # A message with QoS 0 has no key, but must not be applied twice if the whole series is repeated.
+        keys = [delivery.idempotency_key or next(self._temporary_keys) for delivery in deliveries]
+        series = UpdateSeries(
+            [build_element_update(elements, key) for (_, elements), key in zip(requests, keys, strict=True)]
+        )
+        async with self._settings.hold() as settings:
+            if settings is not deliveries[0].converted_with:
+                raise SettingsReplaced
+            try:
+                await self._series_executor.submit_series(series)
+            except BrokerError:  # `submit` reports the cause if it lasts
+                for delivery, key in zip(deliveries, keys, strict=True):
+                    delivery.idempotency_key = key
+                    delivery.may_be_applied = True
+                self._temporary_keys = _generate_keys()  # so that no later key stands for one of these
+                return []
+        self._last_series_length = len(series.results)
+        if series.results:
+            self._attempts.reset()
+        if series.failure is not None:
+            deliveries[len(series.results)].needs_own_attempt = True
+        if isinstance(series.failure, UpdateTimedOut):
+            self._timeout_count += 1
+            self._cooldown_ends_at = time.monotonic() + series.last_duration_s
+        return series.results
 
     async def submit(self, batch: Sequence[Delivery], elements: Elements) -> UpdateResult | None:
         """Apply elements of some messages as one update, under the last of their keys.
@@ -73,6 +123,7 @@ class UpdateSubmitter:
                 await self._attempts.back_off(error)
             else:
                 self._timeout_count = 0
+                self._attempts.reset()
                 self._is_journaled = result is not None and result.journal_sequence_number is not None
                 return result
 
@@ -105,3 +156,8 @@ class UpdateSubmitter:
     def _forget_timeouts(self, _: InputSettings) -> None:
         self._timeout_count = 0
         self._cooldown_ends_at = 0.0
+
+
+def _generate_keys() -> Iterator[str]:
+    name = uuid.uuid4().hex
+    return (f"{name}:{number}" for number in count(1))

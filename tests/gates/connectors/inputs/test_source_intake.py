@@ -39,4 +39,4 @@ async def test_message_is_acknowledged_only_after_its_update(connector, engine, 
     profile = str(write_counter_profile(tmp_path))
     async with connector("inputs", url="mqtt://127.0.0.1:1/site", jsap=profile, id="SEEN", in_flight=1):
         await until(lambda: len(source.update_counts) == 3)
-    assert source.update_counts == [1, 2, 3]
+    assert all(count >= number for number, count in enumerate(source.update_counts, 1))

@@ -1,0 +1,98 @@
+"""A series: several updates of one sender that the core thread executes in one job.
+
+Each update of a series has its own journal record, triggers and notifications, as if it had been submitted alone. The
+updates share only the handover between the threads, and the wait for the disk or for Kafka.
+
+A series ends early in three cases, and its sender then submits the rest again:
+
+- An update is not written. The sender must deal with it first, because a later idempotency key would stand for its key.
+- The series has had the core for `MAX_SERIES_S`, so other clients get their turn.
+- The event loop has more to do than to send notifications.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol, runtime_checkable
+
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import (
+    CoreOutputMessage,
+    CoreRequestOutcome,
+    ElementOutcome,
+    SubscriberId,
+    Update,
+    UpdateResult,
+)
+
+MAX_SERIES_S = 0.01
+
+
+@dataclass(slots=True)
+class UpdateSeries:
+    """The updates of a series, and what has become of them. The sender reads the outcome once the job has finished.
+
+    Attributes:
+        results: The results of the first updates, all of which were applied now or earlier.
+        failure: The error of the next update, or its result if an element has matched nothing. It has changed nothing.
+        last_duration_s: The time that the core has spent on the last update that it tried.
+    """
+
+    updates: Sequence[Update]
+    results: list[UpdateResult] = field(default_factory=list)
+    failure: BrokerError | UpdateResult | None = None
+    last_duration_s: float = 0.0
+
+
+@runtime_checkable
+class SeriesExecutor(Protocol):
+    """The interface for applying a series of updates to this broker's embedded store."""
+
+    async def submit_series(self, series: UpdateSeries) -> None:
+        """Apply the first updates of a series, perhaps none, and record the outcome in `series`.
+
+        Raises:
+            BrokerError: It is unknown which of the updates are applied.
+        """
+
+
+def execute_series(
+    series: UpdateSeries, execute: Callable[[Update], CoreRequestOutcome | BrokerError]
+) -> CoreRequestOutcome:
+    """Pass the updates of a series to `execute` until the series ends, and return their joint outcome."""
+    messages: list[tuple[SubscriberId, CoreOutputMessage]] = []
+    follow_up = None
+    now = time.monotonic()
+    deadline = now + MAX_SERIES_S
+    for update in series.updates:
+        started_at = now
+        outcome = execute(update)
+        now = time.monotonic()
+        series.last_duration_s = now - started_at
+        if isinstance(outcome, BrokerError):
+            series.failure = outcome
+            break
+        assert outcome.update_result is not None, "the embedded store completes every write before it returns"
+        if _is_written(update, outcome.update_result):
+            series.results.append(outcome.update_result)
+        else:
+            series.failure = outcome.update_result
+        messages += outcome.subscriber_messages
+        if outcome.follow_up is not None:
+            # Initial results must be delivered before the notifications of later updates.
+            if outcome.follow_up.subscribe_replies or outcome.follow_up.tasks_to_start:
+                follow_up = outcome.follow_up
+                break
+            messages += outcome.follow_up.subscriber_messages
+        if series.failure is not None or now >= deadline:
+            break
+    last_result = series.results[-1] if series.results else None  # with a result, a failed sync fails the job
+    return CoreRequestOutcome(last_result, tuple(messages), follow_up)
+
+
+def _is_written(update: Update, result: UpdateResult) -> bool:
+    if update.elements is None or not update.elements.must_match:
+        return True
+    return ElementOutcome.UNMATCHED not in (result.element_outcomes or ())

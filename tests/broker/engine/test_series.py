@@ -1,0 +1,70 @@
+"""Updates that share a job of the core behave as if each had been submitted alone."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.cores import insert
+from support.scheduling import SchedulerHarness, let_tasks_start
+
+from triplewire.broker.engine import series as series_module
+from triplewire.broker.engine.series import UpdateSeries
+from triplewire.broker.errors import NotTheJournalWriter, SparqlSyntaxError
+from triplewire.broker.model import Elements, Update
+from triplewire.broker.update.combined import build_element_update
+
+
+@pytest.fixture
+async def engine(monkeypatch):
+    monkeypatch.setattr(series_module, "MAX_SERIES_S", 60)
+    running = SchedulerHarness()
+    yield running
+    await running.scheduler.close()
+
+
+async def test_each_update_has_its_own_notification(engine):
+    inbox, _ = await engine.subscribed()
+    series = UpdateSeries([insert(number) for number in range(5)])
+    await engine.scheduler.submit_series(series)
+    assert [message.sequence for message in inbox.messages] == list(range(6))
+    assert len(series.results) == engine.scheduler.statistics.update_count == 5
+
+
+@pytest.mark.parametrize(
+    "culprit",
+    [
+        Update("nonsense"),
+        build_element_update(Elements([Update("INSERT { ?s <urn:p> 1 } WHERE { ?s <urn:none> 1 }")], must_match=True)),
+    ],
+)
+async def test_series_ends_at_an_update_that_is_not_written(engine, culprit):
+    series = UpdateSeries([insert(1), culprit, insert(2)])
+    await engine.scheduler.submit_series(series)
+    assert len(series.results) == len(await engine.whole("SELECT * { ?s ?p ?o }")) == 1
+    assert isinstance(series.failure, SparqlSyntaxError) or series.failure.element_outcomes == ["unmatched"]
+
+
+async def test_series_gives_the_core_back_when_its_time_is_over(engine, monkeypatch):
+    monkeypatch.setattr(series_module, "MAX_SERIES_S", 0)
+    series = UpdateSeries([insert(1), insert(2)])
+    await engine.scheduler.submit_series(series)
+    assert (len(series.results), series.failure) == (1, None)
+
+
+async def test_series_waits_while_writes_are_held(engine):
+    series = UpdateSeries([insert(1), insert(2)])
+    with engine.scheduler.hold_writes(60):
+        submission = asyncio.create_task(engine.scheduler.submit_series(series))
+        await let_tasks_start()
+        await engine.scheduler.call_on_core()
+        assert not series.results
+    await submission
+    assert len(series.results) == 2
+
+
+async def test_series_is_refused_while_writes_are(engine):
+    engine.scheduler.write_admission.refuse()
+    with pytest.raises(NotTheJournalWriter):
+        await engine.scheduler.submit_series(UpdateSeries([insert(1), insert(2)]))
+    assert not engine.order
