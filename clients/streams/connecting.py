@@ -63,6 +63,7 @@ class StreamConnector:
         # Refusals since the last connection, by status: the relay, and whether a tracker redirected to it.
         self._first_refusing_relay_by_status: dict[int, tuple[str, bool]] = {}
         self.has_connected = False  # at least once
+        self.last_error: ClientError | None = None  # of the last attempt that failed
 
     def connect(self) -> ConnectStepGenerator:
         """Connect to the first server that accepts, and return the response whose body is the stream.
@@ -82,6 +83,7 @@ class StreamConnector:
                 except ConnectionLost as error:
                     self._servers.record_connection_failure(route)
                     failures.append(error)
+                    self.last_error = error
                     should_retry |= route.was_redirected  # A working tracker will find another relay.
                     was_redirected |= route.was_redirected
                     continue
@@ -90,8 +92,10 @@ class StreamConnector:
                     self._servers.record_connection_success(route)
                     self._first_refusing_relay_by_status.clear()
                     self.has_connected = True
+                    self.last_error = None
                     return reply
                 self._servers.record_connection_failure(route)
+                self.last_error = refusal
                 if reply.status == 404 and not self._servers.is_last_configured_server(route):
                     continue  # Another server may have the stream.
                 if reply.status < 500 and not self._might_other_relay_accept(reply, route):

@@ -63,6 +63,19 @@ class _BaseStreamConsumer:
         """The ID of the last event that the application has finished with, after which the consumer would resume."""
         return self._session.last_seen
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether a server is sending the stream. The consumer connects, and notices a loss, only while it iterates."""
+        return self._session.is_connected
+
+    @property
+    def connection_error(self) -> ClientError | None:
+        """The reason why the last connection or attempt to connect failed, or None while connected.
+
+        It is also None before the first attempt has ended, and after a server has ended its response properly.
+        """
+        return self._session.connection_error
+
     def done(self) -> None:
         """Mark the most recent event as processed, so that it is not delivered again after a restart.
 

@@ -16,6 +16,13 @@ longer than that, and `on_gap` is called if the first event from such an origin 
 requested event starts at its maximum age (`away`). Relays replace events that they could not fetch by gap markers,
 which also trigger `on_gap`.
 
+**A relay that restarts** fetches the recent events again, one publisher after the other, and so has a new order at the
+same URL. The consumer notices that by the stream's ID, which ends the `Aggregator-Ids` of each event and heartbeat. It
+then repeats its request with an overlap, as for another relay. A server that still has its order needs no overlap,
+which could only repeat events that the consumer no longer remembers.
+
+**A new consumer** resumes at the position that its first response named, until it has an event.
+
 An event counts as processed when the application requests the next one or calls `done`. An event whose processing was
 interrupted is delivered again.
 """
@@ -152,6 +159,13 @@ class ConsumerSession:
         self._has_relay_sent_invalid_data = False
         self._unprocessed_events: deque[Item] = deque()  # including those that the filters rejected
         self._event_being_processed: Item | None = None  # the event that the application is processing
+        self._disconnect_error: ClientError | None = None
+        self.is_connected = False
+
+    @property
+    def connection_error(self) -> ClientError | None:
+        """The reason why the last connection or attempt to connect failed, or None."""
+        return self._connector.last_error or self._disconnect_error
 
     @property
     def last_seen(self) -> str | None:
@@ -170,31 +184,37 @@ class ConsumerSession:
             ConnectionLost: The first connection failed, or any connection if `reconnect` is off.
         """
         self._unprocessed_events.clear()  # left over from an abandoned iteration
+        is_repeated_request = False
         while True:
-            is_reconnect = self._connector.has_connected
+            is_reconnect = self._connector.has_connected and not is_repeated_request
             reply = yield from self._connector.connect()
+            self.is_connected = True
+            self._disconnect_error = None
             self._stream_progress.on_connected(reply)
             if is_reconnect and self._hooks.on_reconnect is not None:
                 self._hooks.on_reconnect()
-            connection_error: ClientError | None = None
+            is_repeated_request = False
             try:
-                yield from self._read_stream(reply)
+                is_repeated_request = yield from self._read_stream(reply)
             except ConnectionLost as error:
-                connection_error = error
+                self._disconnect_error = error
             except BrokerMisbehaved as error:
+                self._disconnect_error = error
                 if self._has_relay_sent_invalid_data or not self._servers.was_relay_chosen_by_tracker:
                     raise
                 self._has_relay_sent_invalid_data = True
-                connection_error = error
             finally:
+                self.is_connected = False
                 self._stream_progress.save_position()
+            if is_repeated_request:
+                continue
             if not self._settings.reconnect:
-                if connection_error is not None:
-                    raise connection_error
+                if self._disconnect_error is not None:
+                    raise self._disconnect_error
                 return
             self._servers.record_disconnect()
             if self._hooks.on_disconnect is not None:
-                self._hooks.on_disconnect(connection_error)
+                self._hooks.on_disconnect(self._disconnect_error)
             yield SleepStep(self._backoff.next_delay_s())
 
     def mark_event_delivered(self, event: Item) -> None:
@@ -216,7 +236,8 @@ class ConsumerSession:
         self.mark_delivered_events_processed()
         self._stream_progress.save_position()
 
-    def _read_stream(self, reply: HttpReply) -> ConsumerStepGenerator:
+    def _read_stream(self, reply: HttpReply) -> Generator[ConsumerIoStepOrBatch, Any, bool]:
+        """Deliver the events of a response. Return True if the request must be repeated with an overlap."""
         reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS, self._log_invalid_event)
         decompressor = StreamDecompressor(reply.headers.get("content-encoding", ""))
         while data := (yield ReadResponseChunkStep(reply)):
@@ -227,6 +248,8 @@ class ConsumerSession:
                     events = reader.feed(chunk)
                 except ItemError as error:
                     raise self._build_protocol_error(error) from error
+                if self._stream_progress.check_for_new_order(events):
+                    return True
                 for part in _split_events_at_gap_markers(events):
                     if selected := self._select_events_to_deliver(part):
                         self._event_being_processed = selected[-1]
@@ -235,7 +258,7 @@ class ConsumerSession:
                 if reader.error is not None:
                     raise self._build_protocol_error(reader.error)
             self._stream_progress.save_position()
-        # An event that was truncated by the end of the connection is sent again.
+        return False  # An event that was truncated by the end of the connection is sent again.
 
     def _log_invalid_event(self, error: ItemError) -> None:
         """Log and skip an invalid event. Raising would not help, because every reconnect would deliver it again."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.files import write_atomically
 
-# Enough for two escaped IDs of maximum header size and a URL. A larger file is not a state file.
+# Enough for three escaped IDs of maximum header size and a URL. A larger file is not a state file.
 _MAX_STATE_FILE_BYTES = 1024 * 1024
 
 
@@ -25,12 +25,15 @@ class LastSeen:
         relay_url: URL of the relay that sent the event, if there are several. Relays order the events of
             different publishers differently.
         published_at: Unix time at or before which the last event was published, if known.
+        stream_id: ID of the stream that sent the event, if known. A server that has lost its order of events, as
+            in a restart, has a new ID.
     """
 
     last_event_id: str
     previous_event_id: str | None = None
     relay_url: str | None = None
     published_at: float | None = None
+    stream_id: str | None = None
 
 
 class LastSeenPositionFile:
@@ -60,15 +63,16 @@ class LastSeenPositionFile:
             before = document["before"]
             relay = document.get("relay")
             at = document.get("at")
+            stream_id = document.get("stream")
         except (ValueError, RecursionError, KeyError, TypeError, AttributeError):
-            last = before = relay = at = 0
+            last = before = relay = at = stream_id = 0
         if (
             not isinstance(last, str)
-            or not all(isinstance(value, str | None) for value in (before, relay))
+            or not all(isinstance(value, str | None) for value in (before, relay, stream_id))
             or not isinstance(at, float | None)
         ):
             raise ClientError(f"{self.path}: expected a consumer's state file with the last event's ID")
-        return LastSeen(last, before, relay, at)
+        return LastSeen(last, before, relay, at, stream_id)
 
     def save(self, position: LastSeen) -> None:
         """Write a consumer's position in the stream to the file as JSON, atomically replacing the previous one."""
@@ -80,5 +84,7 @@ class LastSeenPositionFile:
             document["relay"] = position.relay_url
         if position.published_at is not None:
             document["at"] = position.published_at
+        if position.stream_id is not None:
+            document["stream"] = position.stream_id
         text = json.dumps(document)
         write_atomically(self.path, f"{text}\n".encode(), private=True, sync=False)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 from urllib.parse import unquote
@@ -26,10 +26,11 @@ from .settings import StreamSettings
 
 # Seconds of overlap that the server covers. Present only if the server has the `last-seen` event.
 _REPLAY_OVERLAP_HEADER = "triplewire-overlap"
-# Start position of a connection without `last-seen`, in case the connection is lost before its first event.
 _GAP_HEADER = "triplewire-gap"
 _HISTORY_START_HEADER = "triplewire-history-after"
+# Start position of a connection without `last-seen`, in case the connection is lost before its first event.
 _RESUME_POSITION_HEADER = "triplewire-position"
+_START_POSITION_PREFIX = "alive:"
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
 _OVERLAP_HEADER_PRECISION_S = 0.001  # The header has millisecond precision.
 _MAX_LAST_SEEN_AGE_S = 999_999_999  # The protocol allows nine digits.
@@ -69,6 +70,9 @@ class ConsumerProgress:
         self._resume_point: RelayResumePoint | None = None
         self._first_event_may_follow_gap = False
         self._origin_streams_with_possible_gap: set[str] = set()  # Their first event may also follow a gap.
+        self._stream_id: str | None = None  # of the current connection, once it has sent something
+        self._should_check_order = False  # of the current connection
+        self._is_position_in_old_order = False  # The server has restarted since it sent the last event.
 
     def __contains__(self, event_id: str) -> bool:
         """Return whether `event_id` is among the remembered IDs of events that the consumer has processed."""
@@ -98,9 +102,22 @@ class ConsumerProgress:
         self._resume_after_event_id = (
             resume_point.event_id if resume_point is not None else position.previous_event_id or position.last_event_id
         )
-        if resume_point is None and not is_other_relay:
+        if self._is_position_in_old_order:
+            overlap_s = self._resume_replay_overlap_s
+            if resume_point is not None:
+                overlap_s = max(overlap_s, resume_point.replay_before_event_s)
+        elif resume_point is not None:
+            overlap_s = resume_point.replay_before_event_s
+        elif not is_other_relay:
+            self._should_check_order = True
             return (("last-seen", self._resume_after_event_id),)
-        overlap_s = self._resume_replay_overlap_s if resume_point is None else resume_point.replay_before_event_s
+        elif self._resume_after_event_id.startswith(_START_POSITION_PREFIX):
+            overlap_s = 0.0  # Earlier events precede the first connection.
+        else:
+            overlap_s = self._resume_replay_overlap_s
+        self._should_check_order = (
+            not is_other_relay and not self._is_position_in_old_order and overlap_s < self._resume_replay_overlap_s
+        )
         age_s = self._seen_events.max_resume_event_age_s(resume_point)
         # The same relay has evicted an event that it does not know, so its whole history is newer and is needed.
         should_send_away = is_other_relay and age_s <= _MAX_LAST_SEEN_AGE_S
@@ -124,14 +141,21 @@ class ConsumerProgress:
             and self._resume_after_event_id != last_position.last_event_id
             and overlap_header is None
         )
-        if last_position is not None and _GAP_HEADER in reply.headers and not self._servers.has_several_servers:
+        self._stream_id = None
+        if last_position is not None and _GAP_HEADER in reply.headers:
+            self._should_check_order = False  # The server sends all that it has.
             # Nothing is missing if the history starts right after the last event, as is usual with a narrow filter.
             history_start = unquote(reply.headers.get(_HISTORY_START_HEADER, ""))
             # Programs start with a made-up ID to get all events. That is no gap if the server has dropped none.
             if history_start or last_position is not self._initial_position:
-                self._first_event_may_follow_gap = history_start != last_position.last_event_id
+                self._first_event_may_follow_gap = history_start != last_position.last_event_id or (
+                    self._servers.has_several_servers and self._first_event_may_follow_gap
+                )
         self._origin_streams_with_possible_gap.clear()
-        if resume_point is not None and overlap_header is not None and _SECONDS_PATTERN.fullmatch(overlap_header):
+        if self._is_position_in_old_order and overlap_header is not None:
+            # The server may have evicted one publisher's new events while it fetched the old ones of another.
+            self._origin_streams_with_possible_gap = self._seen_events.origin_streams_idle_since(math.inf)
+        elif resume_point is not None and overlap_header is not None and _SECONDS_PATTERN.fullmatch(overlap_header):
             covered_s = float(overlap_header) + _OVERLAP_HEADER_PRECISION_S
             if covered_s < resume_point.replay_before_event_s:
                 self._origin_streams_with_possible_gap = self._seen_events.origin_streams_idle_since(
@@ -141,9 +165,28 @@ class ConsumerProgress:
             self._seen_events.max_resume_event_age_s(resume_point) if last_position is not None else None
         )
         position_header = reply.headers.get(_RESUME_POSITION_HEADER)
-        # Another relay would not know this position, and would send its whole history.
-        if last_position is None and position_header and not self._servers.has_several_servers:
-            self._last_seen_position = LastSeen(unquote(position_header))
+        if last_position is None and position_header:
+            self._last_seen_position = LastSeen(unquote(position_header), relay_url=self._get_relay_url())
+
+    def check_for_new_order(self, events: Sequence[Item]) -> bool:
+        """Return whether received events show that the server has another order than the request assumed.
+
+        The caller must then discard them, and connect again. This must be called for all received events.
+        """
+        if self._stream_id is not None:
+            return False
+        self._stream_id = next((event.aggregator_ids[-1] for event in events if event.aggregator_ids), None)
+        position = self._last_seen_position
+        if position is None or self._stream_id is None:
+            return False
+        if position.stream_id is None:
+            if position.last_event_id.startswith(_START_POSITION_PREFIX) and self._resume_after_event_id is None:
+                self._last_seen_position = replace(position, stream_id=self._stream_id)
+            return False
+        if not self._should_check_order or position.stream_id == self._stream_id:
+            return False
+        self._is_position_in_old_order = True
+        return True
 
     def on_data_received(self) -> None:
         """Record the current time as the arrival time of the events in the chunk that was just received."""
@@ -173,8 +216,14 @@ class ConsumerProgress:
             return
         self._seen_events.add(event.event_id, _get_origin_stream_id(event), self._delivery_delay_s(event))
         if event.command is None and self.last_seen_event_id != event.event_id:
-            relay = self._servers.current_relay_url if self._servers.has_several_servers else None
-            self._last_seen_position = LastSeen(event.event_id, self.last_seen_event_id, relay)
+            position = self._last_seen_position
+            previous_id = self.last_seen_event_id
+            if position is not None and position.stream_id not in {None, self._stream_id}:
+                previous_id = None  # In this server's order, it can come after events that have not arrived yet.
+            self._last_seen_position = LastSeen(
+                event.event_id, previous_id, self._get_relay_url(), stream_id=self._stream_id
+            )
+            self._is_position_in_old_order = False
 
     def save_position(self) -> None:
         """Write the ID of the last processed event to the state file, if there is one and the ID has changed."""
@@ -184,6 +233,10 @@ class ConsumerProgress:
             timestamp = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
             self._state_file.save(replace(position, published_at=timestamp))
             self._saved_position = position
+
+    def _get_relay_url(self) -> str | None:
+        """Return the URL of the current server if the stream has several, or else None."""
+        return self._servers.current_relay_url if self._servers.has_several_servers else None
 
     def _delivery_delay_s(self, event: Item) -> float:
         """Return the time from an event's timestamp to its arrival, or infinity if it has no timestamp."""

@@ -82,10 +82,10 @@ class SeenEvents:
         """
         self._max_ids = max_ids
         self._clock = clock
-        self._last_event_before_restart_at = clock() - age_s
+        self._initial_position_at = clock() - age_s
         # Arrival time of each event, and its earliest possible publication time according to its timestamp.
         self._arrival_and_publish_times_by_id: OrderedDict[str, tuple[float, float]] = OrderedDict(
-            (event_id, (self._last_event_before_restart_at, -math.inf)) for event_id in previous_ids
+            (event_id, (self._initial_position_at, -math.inf)) for event_id in previous_ids
         )
         self._total_id_chars = sum(map(len, self._arrival_and_publish_times_by_id))
         self._gap_marker_ids: OrderedDict[str, None] = OrderedDict()
@@ -111,7 +111,7 @@ class SeenEvents:
         now = self._chunk_received_at = self._clock()
         self._resume_event_published_at = now - (age_s or 0.0)
         if age_s is None:
-            self._no_events_remembered_until = now
+            self._no_events_remembered_until = self._initial_position_at = now
         if self._last_event_received_at is not None:
             delay_s = (
                 now - self._last_event_received_at + self._delay_caused_by_reconnect_s(self._last_event_received_at)
@@ -210,7 +210,7 @@ class SeenEvents:
             received_at, published_at = self._arrival_and_publish_times_by_id[resume_point.event_id]
             overlap_s = resume_point.replay_before_event_s
         if received_at is None:
-            received_at = self._last_event_before_restart_at
+            received_at = self._initial_position_at
         return self._clock() - max(
             published_at,
             min(

@@ -140,7 +140,7 @@ class StreamRequest:
         limit = parameters.get("past-events-limit") or None
         if limit is not None and _PAST_EVENTS_LIMIT_PATTERN.fullmatch(limit) is None:
             raise NotFound(f"past-events-limit must be a number of events, not {limit:.40}")
-        last_seen = self.headers.get("last-event-id") or parameters.get("last-seen") or None
+        last_seen = _decode_event_id(self.headers.get("last-event-id", "")) or parameters.get("last-seen") or None
         overlap_s = _parse_seconds(parameters, "overlap")
         if overlap_s is not None:
             overlap_s = min(overlap_s, MAX_REPLAY_OVERLAP_S)
@@ -214,6 +214,14 @@ class StreamRequest:
                 www_authenticate_challenge='Bearer error="invalid_request"',
             )
         return parse_bearer_token(f"Bearer {url_token}")
+
+
+def _decode_event_id(header: str) -> str:
+    """Return the ID in a Last-Event-ID header. Browsers send it as UTF-8 (HTML, 9.2.4), but other clients may not."""
+    try:
+        return header.encode("latin-1").decode()
+    except UnicodeError:
+        return header
 
 
 def _parse_seconds(parameters: dict[str, str], name: str) -> float | None:

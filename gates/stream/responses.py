@@ -28,6 +28,7 @@ _COMMON_HEADERS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: no
 _CORS_EXPOSED_HEADERS = (
     "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position, Triplewire-Error"
 )
+_EXPOSED_HEADERS_FIELD = b"\r\nAccess-Control-Expose-Headers: "
 _GZIP_LEVEL = 6
 
 
@@ -57,18 +58,15 @@ def _format_vary_field(request_header_names: tuple[str, ...]) -> str:
     return "Vary: " + ", ".join((*request_header_names, "Origin"))
 
 
-def add_header(head: bytes, name: str, value: str) -> bytes:
-    """Return an encoded response head with one more header."""
-    return head.removesuffix(b"\r\n") + f"{name}: {value}\r\n\r\n".encode("latin-1", "replace")
-
-
 def add_exposed_headers(response: bytes, headers: Sequence[tuple[str, str]]) -> bytes:
     """Return an encoded response with more headers, which pages of any origin may read."""
     if not headers:
         return response
-    exposed = ("Access-Control-Expose-Headers", ", ".join(name for name, _ in headers))
-    fields = "".join(f"\r\n{name}: {value}" for name, value in (*headers, exposed))
-    return response.replace(b"\r\n", f"{fields}\r\n".encode(), 1)
+    names = ", ".join(name for name, _ in headers)
+    fields = "".join(f"\r\n{name}: {value}" for name, value in headers).encode() + _EXPOSED_HEADERS_FIELD
+    if response.find(_EXPOSED_HEADERS_FIELD, 0, response.find(b"\r\n\r\n")) >= 0:
+        return response.replace(_EXPOSED_HEADERS_FIELD, fields + f"{names}, ".encode(), 1)
+    return response.replace(b"\r\n", fields + f"{names}\r\n".encode(), 1)
 
 
 def build_response(

@@ -297,19 +297,19 @@ class Stream(FeedListenersMixin):
         )
 
     def _send_heartbeat(self) -> None:
-        entry = create_heartbeat(self.history, self.history.last_event_number + 1)
+        entry = create_heartbeat(self.history, self.history.last_event_number + 1, self.source_id)
         self.history.add([entry])
         self._queue_entries_for_listeners([entry])
 
 
-def create_heartbeat(history: StreamHistory, number: int) -> StreamEntry:
-    """Create a heartbeat event whose ID lets a consumer resume after the newest event in `history`."""
+def create_heartbeat(history: StreamHistory, number: int, stream_id: str) -> StreamEntry:
+    """Create a heartbeat event whose ID lets a consumer resume after the newest event in `history`.
+
+    Like every event, it carries the stream's ID, by which a consumer notices that a relay has restarted.
+    """
     now = history.clock()
-    return StreamEntry(
-        number,
-        create_command_event(HEARTBEAT_COMMAND, history.new_heartbeat_id(), timestamp=format_timestamp(now)),
-        now,
-    )
+    event = create_command_event(HEARTBEAT_COMMAND, history.new_heartbeat_id(), timestamp=format_timestamp(now))
+    return StreamEntry(number, replace(event, aggregator_ids=(stream_id,)), now)
 
 
 def format_timestamp(seconds: float) -> str:

@@ -145,7 +145,7 @@ class FilteredFeed(FeedWrapper):
         """
         if (self._last_event_at <= cutoff or self._last_batch_at <= cutoff) and self.has_listeners:
             self._last_event_at = self._last_batch_at = self._router.clock()
-            batch = StreamEntryBatch(self.name, (create_heartbeat(self.history, number),))
+            batch = StreamEntryBatch(self.name, (create_heartbeat(self.history, number, self.source_id),))
             self.history.add(batch.entries)
             self._notify(_Signal.EVENTS, batch)
             self._notify(_Signal.BATCH, batch)

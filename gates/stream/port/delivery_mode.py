@@ -23,7 +23,7 @@ from triplewire.gates.stream.formats import (
     StreamFormat,
 )
 from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
-from triplewire.gates.stream.responses import add_header, build_streaming_response_head, encode_http_chunk
+from triplewire.gates.stream.responses import add_exposed_headers, build_streaming_response_head, encode_http_chunk
 
 # Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
 FORMAT_BY_WEBSOCKET_SUBPROTOCOL: Final[dict[str, StreamFormat]] = {
@@ -119,11 +119,11 @@ def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters
     """
     head = mode.response_head
     if feed.heartbeat_interval_s:
-        head = add_header(head, HEARTBEAT_INTERVAL_HEADER, f"{feed.heartbeat_interval_s:g}")
+        head = add_exposed_headers(head, [(HEARTBEAT_INTERVAL_HEADER, f"{feed.heartbeat_interval_s:g}")])
     if replay.replay_before_last_seen_s is None or replay.last_seen_event_id is None:
         return head
     covered_s = feed.history.seconds_retained_before_event(replay.last_seen_event_id, replay.replay_before_last_seen_s)
-    return head if covered_s is None else add_header(head, REPLAY_OVERLAP_HEADER, f"{covered_s:.3f}")
+    return head if covered_s is None else add_exposed_headers(head, [(REPLAY_OVERLAP_HEADER, f"{covered_s:.3f}")])
 
 
 def build_response_preamble(mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool) -> bytes:
@@ -138,7 +138,7 @@ def build_response_preamble(mode: DeliveryMode, feed: Feed, replay: ReplayParame
     position = feed.history.new_heartbeat_id(
         feed.history.last_event_number if unbatched else feed.last_sent_event_number
     )
-    head = add_header(head, RESUME_POSITION_HEADER, quote(position, safe=":"))
+    head = add_exposed_headers(head, [(RESUME_POSITION_HEADER, quote(position, safe=":"))])
     if mode.response_encoding.wire_format is not SSE_FORMAT or mode.response_encoding.uses_deflate:
         return head
     event = f"id: {position}\n\n".encode()

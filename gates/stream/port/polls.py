@@ -121,12 +121,11 @@ def build_poll_response(
     headers = [("Cache-Control", "no-store")]
     if gzip:
         headers.append(("Content-Encoding", "gzip"))
-    if position:
-        headers.append((RESUME_POSITION_HEADER, quote(position, safe=":")))
     media_type = _JSON_MEDIA_TYPE if json else ZTREAMY_WIRE_FORMAT.media_type
-    return build_response(
+    response = build_response(
         200, body, media_type, headers, vary=("Accept", "Accept-Encoding"), keep_alive=keep_alive, head_only=head_only
     )
+    return add_exposed_headers(response, [(RESUME_POSITION_HEADER, quote(position, safe=":"))] if position else [])
 
 
 def _encode_poll_body(batch: StreamEntryBatch, *, json: bool, gzip: bool) -> bytes:

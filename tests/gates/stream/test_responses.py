@@ -18,7 +18,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.responses import (
-    add_header,
+    add_exposed_headers,
     build_error_response,
     build_preflight_response,
     build_response,
@@ -63,8 +63,9 @@ def test_streaming_response_headers_declare_encoding_allow_cors_and_forbid_cachi
 
 def test_adding_a_header_to_an_encoded_response_keeps_its_other_headers():
     head = build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=False, chunked=True)
-    status, headers, body = parsed(add_header(head, "X-One", "2"))
-    assert (status, headers.pop("X-One"), body) == (200, "2", b"")
+    status, headers, body = parsed(add_exposed_headers(add_exposed_headers(head, [("X-One", "1")]), [("X-Two", "2")]))
+    assert (status, headers.pop("X-One"), headers.pop("X-Two"), body) == (200, "1", "2", b"")
+    assert headers.pop("Access-Control-Expose-Headers") == "X-Two, X-One"
     assert headers == parsed(head)[1]
 
 

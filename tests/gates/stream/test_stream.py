@@ -229,7 +229,8 @@ def test_idle_stream_sends_repeated_heartbeats(loop):
     assert [heartbeat.event.command for heartbeat in heartbeats] == [HEARTBEAT_COMMAND] * 2
     assert heartbeats[0].event.event_id != heartbeats[1].event.event_id
     assert encode_event(heartbeats[0].event).startswith(b"Event-Id: ")
-    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_event(heartbeats[0].event)
+    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\n" in encode_event(heartbeats[0].event)
+    assert b"\r\nAggregator-Ids: stream-1\r\nTimestamp: 2026-" in encode_event(heartbeats[0].event)
     assert encode_event(heartbeats[0].event).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
     assert len(reader.now) == 3
     assert ids(stream.history) == ["e1"]
