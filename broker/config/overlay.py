@@ -1,5 +1,6 @@
 """The settings of relays and trackers."""
 
+import math
 import re
 from dataclasses import dataclass
 from typing import Annotated
@@ -32,7 +33,7 @@ class RelayConfig:
     region: str = ""
     capacity: int = 10_000
     links: PositiveInt = 1_000
-    linger_s: float = 10.0
+    linger_s: float = math.inf
     batch_s: float = 0.005
     batch_bytes: PositiveInt = 64 * 1024
     kept_s: float = 60.0

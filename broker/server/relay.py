@@ -123,9 +123,10 @@ class RelayServer:
 
     def _find_problems(self) -> dict[str, str]:
         errors = ((name, stream.history.last_persistence_error) for name, stream in self._streams.items())
+        history_problem = next((f"{name}: {error}" for name, error in errors if error), "")
         problems = self._credentials.status().problems | {
             "deletions": describe_held_deletions(self._deletion_clock, self._config),
-            "streams": next((f"{name}: {error}" for name, error in errors if error), ""),
+            "streams": history_problem or self._overlay_node.relay_node.describe_cut_off_stream(),
             "tasks": self._supervisor.describe_problem(),
             "trackers": self._overlay_node.relay_node.health()["tracker_trouble"],
         }

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 import time
 from collections.abc import Callable, Container, Iterable, Mapping
@@ -656,11 +657,12 @@ class StreamForwarder:
     def _evict_idle_publisher_chains(self, now: float) -> int:
         """Remove the state of the publishers that have been idle for too long, and return how many were removed."""
         idle_s = self._config.chain_idle_s
+        # A new chain needs a certificate, so without a tracker this node keeps its own.
+        own_idle_s = idle_s * _OWN_CHAIN_IDLE_TIMEOUT_FRACTION if self._are_certificates_renewed() else math.inf
         idle_chains = [
             chain_id
             for chain_id, chain in self._publisher_chains_by_id.items()
-            if now - chain.last_active_at
-            > (idle_s * _OWN_CHAIN_IDLE_TIMEOUT_FRACTION if chain.is_published_locally else idle_s)
+            if now - chain.last_active_at > (own_idle_s if chain.is_published_locally else idle_s)
             and chain_id not in self._first_deferred_number_by_chain
         ]
         for chain_id in idle_chains:

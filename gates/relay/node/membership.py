@@ -99,6 +99,18 @@ class StreamMembership:
         is_only_node = bool(self._tracker_epoch) and not self.assigned_neighbors and self._stream_node_count <= 1
         return not self.join_refusal_reason and (is_only_node or len(self.event_forwarder) > 0)
 
+    def describe_missing_links(self, own_link_url: str) -> str:
+        """Return why the node has no neighbor in the stream, and which addresses to check."""
+        if self.join_refusal_reason:
+            return f"the tracker refuses this relay: {self.join_refusal_reason:.200}"
+        if not self._tracker_epoch:
+            return "no tracker has assigned neighbors"
+        neighbors = ", ".join(f"{peer} at {contact.links_at:.100}" for peer, contact in self.assigned_neighbors.items())
+        return (
+            f"no link with {neighbors or 'any of them':.500};"
+            f" check that they reach this relay at {own_link_url} (relay.links_at), and that it reaches them"
+        )
+
     @property
     def has_events_awaiting_neighbor(self) -> bool:
         """Whether events published without a neighbor are waiting for a neighbor that is still expected."""

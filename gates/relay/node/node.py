@@ -1,6 +1,7 @@
 """The overlay node, which connects this process's streams to the links and the trackers.
 
-A node joins a stream only while the stream has local consumers or publishers, and for `relay.linger_s`
+By default, a node joins its streams at the start and stays in them, because joining needs a tracker. If
+`relay.linger_s` is finite, it joins a stream only while the stream has local consumers or publishers, and for that time
 afterwards. It reports its other streams to the tracker by name, so that the tracker can send a stream's first
 consumer here.
 """
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import secrets
 import ssl
 import time
@@ -133,6 +135,7 @@ class RelayNode:
             config.chains,
         )
         self._tasks: list[asyncio.Task[None]] = []
+        self._stays_in_streams = math.isinf(config.linger_s)
         self._is_closed = False
 
     async def start(self, streams_at: str = "") -> None:
@@ -146,6 +149,7 @@ class RelayNode:
         self.link_url = self._config.links_at or self._link_manager.url
         self._tracker_sessions.start()
         self._tasks.append(asyncio.create_task(self._run_periodic_work_loop()))
+        self._join_permanent_streams()
 
     @property
     def port(self) -> int:
@@ -155,7 +159,7 @@ class RelayNode:
     # The Replicator interface, called by streams.
 
     def add_stream(self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None) -> None:
-        """Register a local stream, and offer it to the tracker. The node joins it once it is used."""
+        """Register a local stream, and join it or offer it to the tracker, depending on `relay.linger_s`."""
         if self._is_closed or stream in self._memberships_by_stream:
             return
         forwarder = StreamForwarder(
@@ -172,6 +176,13 @@ class RelayNode:
             stream, forwarder, on_status_changed, self._config.dial_s
         )
         self._tracker_sessions.schedule_status_report()
+        if self._tasks:  # The node has started.
+            self._join_permanent_streams()
+
+    def _join_permanent_streams(self) -> None:
+        for membership in self._memberships_by_stream.values():
+            if self._stays_in_streams and not membership.is_joined:
+                self._join_stream(membership)
 
     async def remove_stream(self, stream: str) -> None:
         """Wait briefly for a neighbor to get events that only this node has, then leave and unregister the stream."""
@@ -210,15 +221,7 @@ class RelayNode:
         membership = self._get_stream_membership(stream)
         membership.last_used_at = asyncio.get_running_loop().time()
         if membership.local_publisher_chain is None:
-            membership.local_publisher_chain = LocalPublisherChain(
-                stream,
-                self.node_id,
-                self._config,
-                self.counters,
-                membership.event_forwarder.publish_local_batch,
-            )
-            membership.publish_permission_decided_event.clear()
-            self._tracker_sessions.schedule_status_report(stream)
+            self._start_publisher_chain(membership)
         if not membership.is_joined:
             self._join_stream(membership)
         self._drop_expired_certificate(membership)
@@ -235,6 +238,17 @@ class RelayNode:
             raise Overloaded(f"no tracker has answered in time{': ' if tracker_error else ''}{tracker_error}")
         if not membership.is_connected:
             raise Overloaded(f"{self.node_id} is not linked with any of the nodes that have {stream}")
+
+    def _start_publisher_chain(self, membership: StreamMembership) -> None:
+        membership.local_publisher_chain = LocalPublisherChain(
+            membership.stream_name,
+            self.node_id,
+            self._config,
+            self.counters,
+            membership.event_forwarder.publish_local_batch,
+        )
+        membership.publish_permission_decided_event.clear()
+        self._tracker_sessions.schedule_status_report(membership.stream_name)
 
     def is_stream_available(self, stream: str) -> bool:
         """Return whether the stream is registered and, if joined, is connected and not refused by the tracker."""
@@ -302,6 +316,9 @@ class RelayNode:
             and membership.local_publisher_chain.chain_id == chain
         ):
             membership.local_publisher_chain = None
+            if self._stays_in_streams and membership.is_joined:
+                # Get the next certificate now. The tracker may be unreachable when the next event is published.
+                self._start_publisher_chain(membership)
 
     # The TrackedNode interface, called by the tracker sessions.
 
@@ -553,6 +570,13 @@ class RelayNode:
                 self._link_idle_since_by_peer.pop(peer, None)
             elif now - self._link_idle_since_by_peer.setdefault(peer, now) > _IDLE_LINK_TIMEOUT_S:
                 link.start_closing(1000, "no stream is shared")
+
+    def describe_cut_off_stream(self) -> str:
+        """Return "name: reason" for the first stream in which this node has no neighbor but needs one, or ""."""
+        for name, membership in self._memberships_by_stream.items():
+            if membership.is_joined and not membership.is_connected:
+                return f"{name}: cut off from the other relays: {membership.describe_missing_links(self.link_url)}"
+        return ""
 
     def health(self) -> dict[str, Any]:
         """Return the node's ID, its tracker's state and its counters, for `/health`."""

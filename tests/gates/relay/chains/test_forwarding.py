@@ -44,6 +44,7 @@ class ForwarderHarness:
         self.sink = RecordingSink()
         self.asked_origin = []
         self.forgotten = []
+        self.has_tracker = False
         self.forwarding = StreamForwarder(
             self.sink,
             RelayConfig(**settings),
@@ -52,7 +53,7 @@ class ForwarderHarness:
                 (certificate.node_id, want.first_event_number, want.last_event_number)
             ),
             self.forgotten.append,
-            lambda: False,
+            lambda: self.has_tracker,
         )
         self.links = [FakeLink(name) for name in links]
         for link in self.links:
@@ -673,6 +674,9 @@ async def test_idle_local_publisher_is_evicted_sooner_than_an_idle_remote_publis
     assert here.certify(CHAIN, expires=time.time() + 500)
     assert here.certify(b"mine....", expires=time.time() + 500, source="")
     now = asyncio.get_running_loop().time()
+    here.forwarding._evict_idle_publisher_chains(now)
+    assert here.forgotten == [], "without a tracker, the node could not start another chain"
+    here.has_tracker = True
     here.forwarding._evict_idle_publisher_chains(now)
     assert here.forgotten == [b"mine...."]
     here.forwarding._evict_idle_publisher_chains(now + 0.9)
