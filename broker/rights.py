@@ -199,6 +199,11 @@ class Access:
         """The client's name as its issuer knows it, for display. Another issuer may use the same name."""
         return strip_issuer(self.client_id)
 
+    @property
+    def is_anonymous(self) -> bool:
+        """Whether the caller has sent no login to a broker with authentication. Its `client_id` names an address."""
+        return False
+
     def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the token lacks `scope`."""
         if scope not in self.scopes:

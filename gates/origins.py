@@ -65,6 +65,17 @@ class OriginPolicy:
             code="origin_not_allowed",
         )
 
+    def is_from_own_or_listed_page(self, headers: Mapping[str, str]) -> bool:
+        """Return whether a browser's request shows that one of the broker's pages or a listed one has sent it."""
+        site = headers.get("sec-fetch-site")
+        origin = headers.get("origin")
+        if site == "same-origin":
+            return True
+        if origin is None:  # an image, a frame or a link
+            return False
+        # Where the browser says that the origin differs, the Host header must not overrule that.
+        return self.allows_origin(origin, headers.get("host") if site is None else None)
+
     def knows_host(self, host: str | None) -> bool:
         """Return whether a Host header is absent, or names this machine or a configured host."""
         if not host:

@@ -37,6 +37,12 @@ class Authority(Authenticator, Protocol):
     def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
+    def get_anonymous_access(self, address: str | None) -> Access | None:
+        """Return the permissions of a caller at `address` that has sent no login, or None if it needs one.
+
+        `verify_token` refuses such a caller in any case, so a gate is closed to it unless the gate asks here.
+        """
+
 
 async def authenticate(authenticator: Authenticator, token: str | None) -> Access:
     """Return the permissions that a token grants, from the cache if possible and otherwise by verifying the token.
@@ -69,6 +75,10 @@ class AllowAllAuthority:
     async def verify_token(self, token: str | None) -> Access:
         """Return full access, with or without a token."""
         return UNRESTRICTED_ACCESS
+
+    def get_anonymous_access(self, address: str | None) -> Access | None:
+        """Return the same access as for a token."""
+        return self.get_cached_token_access("")
 
     def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` unchanged, because open access never expires."""

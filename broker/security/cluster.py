@@ -180,6 +180,10 @@ class ClusterAuthority:
         await self._cluster.catch_up()
         return await self._authority.verify_token(token)
 
+    def get_anonymous_access(self, address: str | None) -> Access | None:
+        """Return the permissions of a caller without a login, or None if it needs one."""
+        return self._authority.get_anonymous_access(address)
+
     def revalidate_access(self, access: Access) -> Access | None:
         """Return a client's current permissions, or None if its token has expired or was revoked."""
         return self._authority.revalidate_access(access)

@@ -8,6 +8,9 @@ listed, and is in no listed group, gets `[default]`. Without a file, every clien
 
 An invited person has the scopes of a role. The graphs are those of the group with the role's name, or else all graphs.
 That group also lists the named updates that the person may run.
+
+Callers without a login get `[anonymous]`, if the file has that section. It grants no streams and no administration, and
+adds nothing to the permissions of any client.
 """
 
 from __future__ import annotations
@@ -42,6 +45,8 @@ _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
 _PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 _PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow", "run")
+_ANONYMOUS_TOML_KEYS = ("scopes", "read", "append", "write", "run")
+_SCOPES_WITH_LOGIN_ONLY = (Scope.ADMIN, Scope.PUBLISH)
 _MAX_CACHED_MERGED_PERMISSIONS = 10_000  # the cache lets clients with the same groups share one union
 
 
@@ -59,6 +64,7 @@ class _PermissionTable:
     default_permissions: ScopesAndRights = _PERMISSIONS_IF_NO_FILE_CONFIGURED
     permissions_by_group: Mapping[str, ScopesAndRights] = field(default_factory=dict)
     entries_by_client_id: Mapping[str, _ClientPermissionEntry] = field(default_factory=dict)
+    anonymous_permissions: ScopesAndRights | None = None
     merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
     def extend_rights(self, source_graphs: SourceSelections) -> _PermissionTable:
@@ -74,6 +80,7 @@ class _PermissionTable:
                 name: replace(entry, own_permissions=extend(entry.own_permissions))
                 for name, entry in self.entries_by_client_id.items()
             },
+            None if self.anonymous_permissions is None else extend(self.anonymous_permissions),
         )
 
 
@@ -103,6 +110,11 @@ class Permissions:
     def has_file(self) -> bool:
         """Whether the permissions come from a file."""
         return self._path is not None
+
+    @property
+    def anonymous_scopes_and_rights(self) -> ScopesAndRights | None:
+        """What callers without a login may do, or None if they may do nothing."""
+        return self._parsed_permissions.anonymous_permissions
 
     def reload(self) -> bool:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
@@ -220,14 +232,24 @@ def _load_file(path: Path, source_graphs: SourceSelections) -> _PermissionTable:
 
 
 def _parse_permissions_document(document: dict[str, Any]) -> _PermissionTable:
-    _reject_unknown_toml_keys(document, "", ("default", "groups", "clients"))
+    _reject_unknown_toml_keys(document, "", ("default", "groups", "clients", "anonymous"))
     groups = {
         name: _parse_permissions(table, f"groups.{name}", _PERMISSION_TOML_KEYS)
         for name, table in _get_toml_subtables(document, "groups")
     }
     clients = {name: _parse_client(table, name, groups) for name, table in _get_toml_subtables(document, "clients")}
-    default = document.get("default", {})
-    return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_TOML_KEYS), groups, clients)
+    default = _parse_permissions(document.get("default", {}), "default", _PERMISSION_TOML_KEYS)
+    return _PermissionTable(default, groups, clients, _parse_anonymous(document.get("anonymous", {})))
+
+
+def _parse_anonymous(table: Any) -> ScopesAndRights | None:
+    scopes, rights = _parse_permissions(table, "anonymous", _ANONYMOUS_TOML_KEYS)
+    for scope in _SCOPES_WITH_LOGIN_ONLY:
+        if scope in scopes:
+            raise ConfigError(f"anonymous.scopes: callers without a login cannot have the scope {scope.value}")
+    if not scopes and rights.runnable_updates == frozenset():
+        return None
+    return scopes, replace(rights, consumable_streams=frozenset())
 
 
 def _get_toml_subtables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]:

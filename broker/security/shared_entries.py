@@ -44,7 +44,7 @@ class SharedEntries:
     """This broker's decrypted copy of the entries. The event loop changes it, and any thread may read it.
 
     Attributes:
-        on_revocation: Called on the event loop when a token may have become invalid.
+        on_revocation: Called on the event loop when a token or a secret may have become invalid.
         unreadable_keys: The keys of the entries that the cluster key does not decrypt.
     """
 
@@ -96,6 +96,7 @@ class SharedEntries:
         self._closed.set_result(None)
 
     def _apply(self, changes: StateChanges) -> None:
+        replaces_client = any(key.startswith(EntryKind.CLIENT) and key in self._ciphertexts for key in changes)
         for key, ciphertext in changes.items():
             kind, _, name = key.partition("/")
             self.unreadable_keys.discard(key)
@@ -108,5 +109,5 @@ class SharedEntries:
                 self._values[kind][name] = self._cluster_key.decrypt(key, ciphertext)
             except ValueError:
                 self.unreadable_keys.add(key)
-        if any(key.startswith((EntryKind.REVOKED_TOKEN, EntryKind.CUTOFF)) for key in changes):
+        if replaces_client or any(key.startswith((EntryKind.REVOKED_TOKEN, EntryKind.CUTOFF)) for key in changes):
             self.on_revocation()

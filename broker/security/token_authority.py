@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
-from triplewire.broker.rights import Access, Scope, hash_token, qualify_client_id
+from triplewire.broker.rights import NO_RIGHTS, Access, Scope, hash_token, qualify_client_id
 
+from .anonymous import BEARER_CHALLENGE, AnonymousAccess, format_anonymous_client_id
 from .authority import RevocationList
 from .change_notifier import ChangeNotifier
 from .claims import TokenClaims
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("triplewire.broker.security")
 
-_BEARER_CHALLENGE = 'Bearer realm="triplewire"'
 _OWNER_ACCESS = Access("the\N{NO-BREAK SPACE}owner")  # no client can register a name with this space
 
 
@@ -146,7 +146,7 @@ class TokenAuthority:
         """
         if not token:
             description = "no token: send Authorization: Bearer"
-            raise Unauthorized(description, code="invalid_request", www_authenticate_challenge=_BEARER_CHALLENGE)
+            raise Unauthorized(description, code="invalid_request", www_authenticate_challenge=BEARER_CHALLENGE)
         if (cached := self.get_cached_token_access(token)) is not None:
             return cached
         jws = Jws.parse(token)
@@ -161,6 +161,11 @@ class TokenAuthority:
             raise unknown_issuer_error(jws.claims.get("iss"))
         return self._cache_token(token, claims, valid_until)
 
+    def get_anonymous_access(self, address: str | None) -> Access | None:
+        """Return the permissions of a caller at `address` that has sent no login, or None if it needs one."""
+        permissions = self._permissions.anonymous_scopes_and_rights
+        return None if permissions is None else AnonymousAccess(format_anonymous_client_id(address), *permissions)
+
     def revalidate_access(self, access: Access) -> Access | None:
         """Return the current permissions for the token behind `access`, or None if it has expired or was revoked.
 
@@ -168,11 +173,14 @@ class TokenAuthority:
         """
         if access is _OWNER_ACCESS:
             return access
+        if access.is_anonymous:  # no token could renew it, so it loses its scopes instead of expiring
+            scopes, rights = self._permissions.anonymous_scopes_and_rights or (frozenset(), NO_RIGHTS)
+            return AnonymousAccess(access.client_id, scopes, rights)
         if not isinstance(access, TokenAccess) or access.claims is None:
             return None
         if access.expires_at <= self._wall_clock() or self._is_revoked(access.claims):
             return None
-        return self._compute_access(access.claims)
+        return self.compute_access(access.claims)
 
     def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Register a callback for revocations and permission changes, and return a function that unregisters it."""
@@ -199,14 +207,14 @@ class TokenAuthority:
         if self._is_revoked(entry.claims):
             del self._token_cache[key]
             return False
-        entry.granted_access = self._compute_access(entry.claims)
+        entry.granted_access = self.compute_access(entry.claims)
         entry.permissions_version = self._permissions_version
         return True
 
     def _cache_token(self, token: str, claims: TokenClaims, valid_until: float) -> Access:
         if self._is_revoked(claims):
             raise invalid_token_error("the token was revoked")
-        access = self._compute_access(claims)
+        access = self.compute_access(claims)
         if access.is_from_provider and not access.scopes:
             _log.info("%r has no rights; %s", access.name, _describe_groups(claims))
         if self._max_cached_tokens:
@@ -225,7 +233,8 @@ class TokenAuthority:
         generation = claims.issued_at if claims.generation is None else claims.generation
         return self._revocations.is_revoked(client_id, claims.jti, generation)
 
-    def _compute_access(self, claims: TokenClaims) -> TokenAccess:
+    def compute_access(self, claims: TokenClaims) -> TokenAccess:
+        """Return what the current permissions allow the client of verified `claims`."""
         is_from_provider = self._is_from_provider(claims)
         if claims.role is not None:
             allowed_scopes, rights = self._permissions.get_role_scopes_and_rights(claims.role)

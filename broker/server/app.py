@@ -130,6 +130,7 @@ async def serve_broker(
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
                 broker.replication.cluster.replica.election.join(config.journal.url or own_url)
             async with (
+                access_control.running(supervisor),
                 broker.operations_monitor.running(supervisor),
                 run_periodic_tasks(
                     supervisor, store, config.journal.fsync_s, broker.status.health_monitor.poll_component_failures

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, PathsConfig
-from triplewire.broker.replication import restricted_writes
+from triplewire.broker.replication import passwords, restricted_writes
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
@@ -14,7 +14,9 @@ from triplewire.broker.wire.reload import RELOAD_URL_PATH
 from triplewire.gates import journal_feed
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
+from triplewire.gates.http.forwarded import TrustedProxies
 from triplewire.gates.http.hosted import HostedGates
+from triplewire.gates.http.logins import Caller, HttpLogins
 from triplewire.gates.http.router import LazyApplication, Router
 from triplewire.gates.origins import create_cookie_policy
 from triplewire.gates.sparql import endpoint, explain, graph_store, prefixes, query, update
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from fastapi import APIRouter
 
 _MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
+_ANY_CALLER = Caller.WITH_PASSWORD | Caller.ANONYMOUS
 
 
 def create_websocket_gate(broker: Broker) -> WebSocketGate:
@@ -52,6 +55,7 @@ def create_websocket_gate(broker: Broker) -> WebSocketGate:
         sort_columns=SortColumnRewriter(lambda: broker.config),
         barrier=broker.replication.barrier,
         cookie_policy=create_cookie_policy(config),
+        trusted_proxies=TrustedProxies(config.http.trusted_proxies),
     )
 
 
@@ -101,6 +105,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         fallback_app=_create_pages(broker, warning),
         open_paths=unprotected_paths,
         quotas=broker.quotas,
+        logins=HttpLogins(authority, access_control.passwords, create_cookie_policy(config)),
     )
     query_gate = query.QueryGate(broker.engine.scheduler, config.limits)
     update_gate = update.UpdateGate(broker.replication.write_executor, broker.replication.position)
@@ -123,24 +128,32 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         config.http.event_ping_s,
         broker.operations_monitor.subscriber_connections,
     )
-    router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
+    whoami_gate = whoami.WhoamiGate(config.security.provider)
+    router.add_route(whoami.WHOAMI_URL_PATH, whoami_gate, whoami.METHODS, None, also_admits=Caller.ANONYMOUS)
     prefixes_gate = prefixes.PrefixesGate(lambda: broker.engine.store.sparql_config.prefixes)
-    router.add_route(prefixes.PREFIXES_URL_PATH, prefixes_gate, prefixes.METHODS, None)
+    router.add_route(prefixes.PREFIXES_URL_PATH, prefixes_gate, prefixes.METHODS, None, also_admits=Caller.ANONYMOUS)
     # A scope of None means that the gate checks the scope of each operation.
     wrap = broker.gate_wrappers.wrap_write_gate
-    router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
-    router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
+    router.add_route(
+        paths.graph_store,
+        wrap(graph_store_gate),
+        graph_store.METHODS,
+        None,
+        with_subpaths=True,
+        also_admits=_ANY_CALLER,
+    )
+    router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE, also_admits=Caller.ANONYMOUS)
     _add_replication_routes(broker, router, query_gate, digests)
     for part in broker.applier.parts:
         part.add_routes(router)
     _add_explain_routes(broker, router)
     router.add_route(file_import.PREVIEW_URL_PATH, file_import.FilePreviewGate(), file_import.METHODS, Scope.UPDATE)
     router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
-    router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY)
-    router.add_route(paths.update, wrap(update_gate), update.METHODS, Scope.UPDATE)
+    router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY, also_admits=_ANY_CALLER)
+    router.add_route(paths.update, wrap(update_gate), update.METHODS, Scope.UPDATE, also_admits=_ANY_CALLER)
     for path in (paths.sparql, paths.query) if paths.query == paths.update else (paths.sparql,):
         endpoint_gate = endpoint.QueryAndUpdateGate(query_gate, update_gate, create_graph_gate(path.rstrip("/")))
-        router.add_route(path, wrap(endpoint_gate), endpoint.METHODS, None)
+        router.add_route(path, wrap(endpoint_gate), endpoint.METHODS, None, also_admits=_ANY_CALLER)
     return router
 
 
@@ -157,6 +170,9 @@ def _add_replication_routes(
             restricted_writes.RestrictedWriteGate(broker.engine.scheduler, digests)
         )
         router.add_route(f"{base}{restricted_writes.SUBPATH}", gate, restricted_writes.METHODS, Scope.ADMIN)
+    if broker.access_control.passwords is not None:
+        password_gate = passwords.PasswordCheckGate(broker.access_control.passwords)
+        router.add_route(f"{base}{passwords.SUBPATH}", password_gate, passwords.METHODS, Scope.ADMIN)
     if replication.cluster is not None:
         replication.cluster.add_routes(router, query_gate)
 
@@ -168,7 +184,9 @@ def _add_explain_routes(broker: Broker, router: Router) -> None:
     explainer = QueryExplainer(config, engine.scheduler, analyze_query, engine.subscriptions.find_background_reason)
     router.add_route(explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
     patterns_gate = explain.TextExplanationGate(query.read_query, lambda text: explain_patterns(broker.config, text))
-    router.add_route(explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY)
+    router.add_route(
+        explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY, also_admits=Caller.ANONYMOUS
+    )
     removals_gate = explain.TextExplanationGate(update.read_update, lambda text: explain_removals(broker.config, text))
     router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
 

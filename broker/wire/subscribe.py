@@ -267,7 +267,7 @@ def _decode_graph_iris(body: dict[str, Any], field_name: str, alias: str | None)
 def _find_bearer_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
     authorization = body.get("authorization") or document.get("authorization")
     if not isinstance(authorization, str):
-        return None
+        return "invalid" if authorization else None  # a malformed login must not count as none
     scheme, _, token = authorization.partition(" ")
     return token.strip() if scheme.lower() == "bearer" and token else authorization
 

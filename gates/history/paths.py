@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from triplewire.broker.errors import MethodNotAllowed, NotFound
+from triplewire.broker.errors import Forbidden, MethodNotAllowed, NotFound
 from triplewire.broker.rights import Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
@@ -23,15 +23,20 @@ def read_history_name(request: HttpRequest, readable_names: Collection[str]) -> 
         MethodNotAllowed: The request does not read.
         NotFound: The name is not one of `readable_names`.
     """
-    path = request.path.partition(HISTORY_URL_PATH)[2].strip("/")
-    name = path.removesuffix("/query")
-    methods = _URL_READ_METHODS if name == path else _FORM_READ_METHODS
+    name, methods = _parse_read_path(request)
     if request.method not in methods:
         raise MethodNotAllowed(f"{request.method} is not allowed for a history", allowed_methods=methods)
     if name and name not in readable_names:
         alternatives = f"there are {', '.join(readable_names)}" if readable_names else "there are none"
         raise NotFound(f"there is no history {name!r:.100} that this client may read; {alternatives}")
     return name or None
+
+
+def _parse_read_path(request: HttpRequest) -> tuple[str, tuple[str, ...]]:
+    """Return the name of the history that a request would read, and the methods with which its path reads."""
+    path = request.path.partition(HISTORY_URL_PATH)[2].strip("/")
+    name = path.removesuffix("/query")
+    return name, _URL_READ_METHODS if name == path else _FORM_READ_METHODS
 
 
 class OptionalHistoryGate:
@@ -42,10 +47,14 @@ class OptionalHistoryGate:
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Pass the request on. Without a gate, respond with an empty list, or raise as `read_history_name` does."""
+        name, methods = _parse_read_path(request)
+        is_read = request.method in methods and "/" not in name
+        if request.client_access.is_anonymous and not is_read:
+            raise Forbidden("callers without a login can only read histories")
         if (gate := self._get_gate()) is not None:
             await gate.serve(request, response)
             return
-        if request.method in {"POST", "DELETE"}:
+        if request.method in {"POST", "DELETE"} and not is_read:
             raise NotFound("this broker has no histories")
         request.client_access.require_scope(Scope.QUERY)
         read_history_name(request, ())

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from .prepared import FastPathRequestHandler
@@ -23,50 +23,33 @@ _VALID_PATH_PREFIX_PATTERN = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
 _ALLOWED_URL_SCHEMES = frozenset({"http", "https"})
 
 
-class ProxyHeadersMiddleware:
-    """ASGI middleware that replaces a request's client, scheme and host with those that a trusted proxy reports."""
+class TrustedProxies:
+    """The proxies whose headers the broker believes, given as IP addresses or networks."""
 
-    def __init__(self, application: Router, trusted_proxies: Iterable[str]) -> None:
-        """Wrap `application`. `trusted_proxies` are IP addresses or networks."""
-        self._application = application
-        self._trusted_networks = [ipaddress.ip_network(proxy, strict=False) for proxy in trusted_proxies]
+    def __init__(self, proxies: Iterable[str] = ()) -> None:
+        self._networks = [ipaddress.ip_network(proxy, strict=False) for proxy in proxies]
 
-    async def __call__(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
-        """Apply the headers of a trusted proxy to the scope, then call the application."""
-        client = scope.get("client")
-        if client is not None and self._is_trusted_proxy(client[0]):
-            self._apply_proxy_headers(scope)
-        await self._application(scope, receive, send)
+    def find_client_address(self, peer_address: str, headers: Mapping[str, str]) -> str:
+        """Return the address of the client behind a connection's peer. The names of `headers` are in lowercase."""
+        if not self.includes(peer_address):
+            return peer_address
+        scope: dict[str, Any] = {
+            "client": (peer_address, 0),
+            "headers": [(name.encode(), value.encode("latin-1", "replace")) for name, value in headers.items()],
+        }
+        self.apply_headers(scope)
+        return str(scope["client"][0])
 
-    def create_fast_path_handler(self, scope: Any) -> FastPathRequestHandler | None:
-        """Return the application's handler for serving a request without ASGI, or None if it has none.
-
-        The handler is wrapped to use the client address that a trusted proxy reports.
-
-        Only the address matters, because responses on the fast path do not depend on the request's URL.
-        """
-        handler = self._application.create_fast_path_handler(scope)
-        if handler is None:
-            return None
-        forwarded_scope = {"headers": scope["headers"]}
-        self._apply_proxy_headers(forwarded_scope)
-        if "client" not in forwarded_scope:
-            return handler
-        forwarded_address = forwarded_scope["client"][0]
-        return lambda body, address, wait_policy: handler(
-            body,
-            forwarded_address if address is not None and self._is_trusted_proxy(address) else address,
-            wait_policy,
-        )
-
-    def _is_trusted_proxy(self, address: str) -> bool:
+    def includes(self, address: str) -> bool:
+        """Return whether `address` is that of a trusted proxy."""
         try:
             ip_address = ipaddress.ip_address(address)
         except ValueError:
             return False
-        return any(ip_address in network for network in self._trusted_networks)
+        return any(ip_address in network for network in self._networks)
 
-    def _apply_proxy_headers(self, scope: dict[str, Any]) -> None:
+    def apply_headers(self, scope: dict[str, Any]) -> None:
+        """Replace the client, scheme, host and root path in the scope of a request that a trusted proxy has sent."""
         headers = scope["headers"]
         prefix = _join_header_values(headers, b"x-forwarded-prefix").strip().rstrip("/")
         if _VALID_PATH_PREFIX_PATTERN.fullmatch(prefix) is not None:
@@ -84,8 +67,45 @@ class ProxyHeadersMiddleware:
             if address is None:
                 return
             scope["client"] = (address, 0)
-            if not self._is_trusted_proxy(address):
+            if not self.includes(address):
                 return
+
+
+class ProxyHeadersMiddleware:
+    """ASGI middleware that replaces a request's client, scheme and host with those that a trusted proxy reports."""
+
+    def __init__(self, application: Router, trusted_proxies: Iterable[str]) -> None:
+        """Wrap `application`. `trusted_proxies` are IP addresses or networks."""
+        self._application = application
+        self._proxies = TrustedProxies(trusted_proxies)
+
+    async def __call__(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
+        """Apply the headers of a trusted proxy to the scope, then call the application."""
+        client = scope.get("client")
+        if client is not None and self._proxies.includes(client[0]):
+            self._proxies.apply_headers(scope)
+        await self._application(scope, receive, send)
+
+    def create_fast_path_handler(self, scope: Any) -> FastPathRequestHandler | None:
+        """Return the application's handler for serving a request without ASGI, or None if it has none.
+
+        The handler is wrapped to use the client address that a trusted proxy reports.
+
+        Only the address matters, because responses on the fast path do not depend on the request's URL.
+        """
+        handler = self._application.create_fast_path_handler(scope)
+        if handler is None:
+            return None
+        forwarded_scope = {"headers": scope["headers"]}
+        self._proxies.apply_headers(forwarded_scope)
+        if "client" not in forwarded_scope:
+            return handler
+        forwarded_address = forwarded_scope["client"][0]
+        return lambda body, address, wait_policy: handler(
+            body,
+            forwarded_address if address is not None and self._proxies.includes(address) else address,
+            wait_policy,
+        )
 
 
 def _join_header_values(headers: Iterable[tuple[bytes, bytes]], name: bytes) -> str:

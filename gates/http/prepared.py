@@ -1,7 +1,7 @@
 """The interface between the HTTP fast path and the gates. `fast_path.py` has the theory of operation.
 
 For each distinct request head, the router and the gate of its path prepare a handler once. For each request, the
-handler only checks that the token is still valid, counts the request against the quotas, and executes the body. An
+handler only checks that the login is still valid, counts the request against the quotas, and executes the body. An
 invalid head gets no handler, so the general path reports its error.
 """
 
@@ -14,11 +14,11 @@ from functools import partial
 from typing import Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 
 from .asgi import AsgiScope
 from .error_replies import log_and_build_error_reply
+from .logins import CachedAccessLookup
 from .request import HttpRequest
 from .response import EncodedResponse, UnencodedHttpReply, encode_response
 
@@ -80,7 +80,7 @@ class FastPathApplication(Protocol):
 
 
 class AuthorizingFastPathHandler:
-    """A handler that checks a request's token and quotas, then runs its query or update without going through ASGI.
+    """A handler that checks a request's login and quotas, then runs its query or update without going through ASGI.
 
     It is built once from a request's URL and headers, and reused for all requests that repeat them.
 
@@ -92,31 +92,29 @@ class AuthorizingFastPathHandler:
         request: HttpRequest,
         operation: FastPathOperation,
         route_scope: Scope | None,
-        authority: Authority,
+        find_access: CachedAccessLookup,
         quotas: Quotas,
     ) -> None:
-        """Read the bearer token from the request's headers. `route_scope` is the scope that the path requires, if any.
-
-        Raises:
-            Unauthorized: The Authorization header is malformed.
-        """
+        """Serve `operation` to the clients that `find_access` knows. `route_scope` is the path's scope, if any."""
         self._request = request
-        self._bearer_token = request.bearer_token() or ""
+        self._find_access = find_access
         self._required_token_scopes = frozenset(
             {operation.required_token_scope, route_scope or operation.required_token_scope}
         )
         self._execute_request_body = operation.execute_request_body
         self._is_sparql_query = operation.required_token_scope is Scope.QUERY
-        self._authority = authority
         self._quotas = quotas
 
     def serve_request(
         self, body: bytes, address: str | None, may_queue: bool
     ) -> EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal:
         """Authorize and execute one request body, or decline so that the ASGI application serves the request."""
-        # Only cached tokens are accepted here, because verifying a new or missing token may take time.
-        access = self._authority.get_cached_token_access(self._bearer_token)
+        # Only cached logins are accepted here, because verifying a new one may take time.
+        access = self._find_access(address)
         if access is None or not self._required_token_scopes <= access.scopes:
+            return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
+        # The general path turns the refusal of an anonymous update into a challenge.
+        if access.client_id and not self._is_sparql_query and access.is_anonymous:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         try:
             if access.client_id or self._quotas.has_ip_address_limits:

@@ -2,9 +2,9 @@
 
 The SPARQL paths bypass FastAPI because its routing costs about as much as an update.
 
-The token is checked before anything else. Each gate names the scope that its clients need. Every other path needs
-the admin scope unless it is listed as open. That includes paths that do not exist, so a client without a token
-cannot discover which ones do.
+The login is checked before anything else. Each route names the scope that its clients need, and whether it admits
+callers without a token (`logins.py`). Every other path needs a token with the admin scope unless it is listed as open.
+That includes paths that do not exist, so a client without a token cannot discover which ones do.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import BrokerError, Unauthorized
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, authenticate
+from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 from triplewire.gates.quotas import Quotas
 
-from .asgi import GRANTED_AUTHORITY_SCOPE_KEY, RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
+from .asgi import RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
 from .error_replies import log_and_build_error_reply
+from .logins import SECURE_URL_PATH_PREFIX, Caller, HttpLogins
 from .prepared import AuthorizingFastPathHandler, FastPathOperation, FastPathRequestHandler
 from .request import ClientDisconnected, HttpRequest
 from .response import HttpResponse, add_common_headers, choose_allowed_origin, encode_asgi_headers, respond_to_options
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 # The key of the client's `Access` in the ASGI scope, for FastAPI routes.
 CLIENT_ACCESS_ASGI_KEY = "triplewire.access"
-_SECURE_URL_PATH_PREFIX = "/secure"
 _FALLBACK_APP_HTTP_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 
@@ -130,6 +130,7 @@ class _Route(NamedTuple):
     # None without a fast path.
     create_fast_path_operation: Callable[[HttpRequest], FastPathOperation | None] | None
     authenticate: Callable[[HttpRequest], Access | None] | None
+    also_admits: Caller
 
 
 class Router:
@@ -143,6 +144,7 @@ class Router:
             for `open_paths`.
         open_paths: The paths of `fallback_app` that need no token.
         quotas: The quotas shared with the other ports. By default, the router has its own.
+        logins: Authenticates the requests. By default, it uses `authority` and accepts no passwords.
     """
 
     def __init__(  # noqa: PLR0917 - one argument for each dependency
@@ -153,11 +155,12 @@ class Router:
         fallback_app: Any,
         open_paths: frozenset[str] = frozenset(),
         quotas: Quotas | None = None,
+        logins: HttpLogins | None = None,
     ) -> None:
         self._quotas = quotas or Quotas(limits)
         self._http_config = http_config
         self._limits = limits
-        self._authority = authority
+        self._logins = logins or HttpLogins(authority)
         self._fallback_app = fallback_app
         self._open_paths = open_paths
         self._routes: dict[str, _Route] = {}
@@ -172,6 +175,7 @@ class Router:
         *,
         with_subpaths: bool = False,
         authenticate: Callable[[HttpRequest], Access | None] | None = None,
+        also_admits: Caller = Caller.NONE,
     ) -> None:
         """Register `gate` as the request handler for `path`, and for the same path under /secure.
 
@@ -182,9 +186,10 @@ class Router:
             scope: The scope that clients need. If None, any valid token is accepted, and the gate checks the scope.
             with_subpaths: Whether to route all paths below `path` too.
             authenticate: Checks a credential that is valid only for this path. If it returns None, the token counts.
+            also_admits: The callers without a token that may use the path, if they have the scope.
         """
         create_operation = getattr(gate, "create_fast_path_operation", None)
-        route = self._routes[path] = _Route(gate, methods, scope, create_operation, authenticate)
+        route = self._routes[path] = _Route(gate, methods, scope, create_operation, authenticate, also_admits)
         if with_subpaths:
             self._prefix_routes.append((f"{path}/", route))
 
@@ -206,8 +211,9 @@ class Router:
             )
             if operation is None:
                 return None
+            find_access = self._logins.prepare_lookup(request, route.also_admits)
             return AuthorizingFastPathHandler(
-                request, operation, route.required_token_scope, self._authority, self._quotas
+                request, operation, route.required_token_scope, find_access, self._quotas
             ).serve_request
         except BrokerError:
             return None
@@ -236,20 +242,20 @@ class Router:
         elif route is None:
             await self._serve_with_fallback_app(request)
         elif await self._authorize(request, route.required_token_scope, route):
-            await _serve_and_report_errors(route.handler, request)
+            await self._serve_and_report_errors(route, request)
 
     def _find_route(self, path: str) -> _Route | None:
         route = self._routes.get(path)
         if route is not None:
             return route
-        path = path.removeprefix(_SECURE_URL_PATH_PREFIX)
+        path = path.removeprefix(SECURE_URL_PATH_PREFIX)
         route = self._routes.get(path.rstrip("/"))
         if route is not None:
             return route
         return next((route for prefix, route in self._prefix_routes if path.startswith(prefix)), None)
 
     async def _serve_with_fallback_app(self, request: HttpRequest) -> None:
-        if request.path.removeprefix(_SECURE_URL_PATH_PREFIX) in self._open_paths:
+        if request.path.removeprefix(SECURE_URL_PATH_PREFIX) in self._open_paths:
             access = await self._authenticate_optionally(request)
         elif await self._authorize(request, Scope.ADMIN):
             access = request.client_access
@@ -264,7 +270,7 @@ class Router:
     async def _authenticate_optionally(self, request: HttpRequest) -> Access | None:
         """Return the client's identity and permissions, or None if the request has no valid token."""
         try:
-            return await self._authenticate(request)
+            return await self._logins.authenticate(request)
         except BrokerError:
             return None
 
@@ -273,24 +279,33 @@ class Router:
 
         The client's permissions are stored in `request.client_access`.
         """
+        admitted = route.also_admits if route else Caller.NONE
         try:
             access = route.authenticate(request) if route and route.authenticate else None
-            request.client_access = access or await self._authenticate(request)
+            request.client_access = access or await self._logins.authenticate(request, admitted)
             if not request.is_counted_against_rate_limit:
                 self._quotas.count_request(request.client_access.client_id, None)
             if scope is not None:
                 request.client_access.require_scope(scope)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-            await _send_error(request, HttpResponse(request), error)
+            await _send_error(request, HttpResponse(request), self._logins.add_challenge(error, request, admitted))
         else:
             return True
         return False
 
-    async def _authenticate(self, request: HttpRequest) -> Access:
-        granted_authority = request.scope.get(GRANTED_AUTHORITY_SCOPE_KEY)
-        if granted_authority is not None:  # any Authorization header belongs to the host application
-            return await authenticate(granted_authority, None)
-        return await authenticate(self._authority, request.bearer_token())
+    async def _serve_and_report_errors(self, route: _Route, request: HttpRequest) -> None:
+        response = HttpResponse(request)
+        try:
+            await route.handler.serve(request, response)
+        except ClientDisconnected:
+            return
+        except asyncio.CancelledError:
+            # This client is delaying the shutdown. uvicorn would log the cancellation as an application error.
+            request.abort()
+            request.stop_watching_connection()  # a `receive` that began before the abort may never return
+            await request.wait_for_disconnect()
+        except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
+            await _send_error(request, response, self._logins.add_challenge(error, request, route.also_admits))
 
 
 def _wrap_send_with_cors(request: HttpRequest) -> Send:
@@ -304,21 +319,6 @@ def _wrap_send_with_cors(request: HttpRequest) -> Send:
         await request.send(event)
 
     return send
-
-
-async def _serve_and_report_errors(gate: HttpPathHandler, request: HttpRequest) -> None:
-    response = HttpResponse(request)
-    try:
-        await gate.serve(request, response)
-    except ClientDisconnected:
-        return
-    except asyncio.CancelledError:
-        # This client is delaying the shutdown. uvicorn would log the cancellation as an application error.
-        request.abort()
-        request.stop_watching_connection()  # a `receive` that began before the abort may never return
-        await request.wait_for_disconnect()
-    except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-        await _send_error(request, response, error)
 
 
 async def _fail_on_unexpected_asgi_call(*_: object) -> Any:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 import hmac
 import ipaddress
 import json
 from typing import Any
-from urllib.parse import unquote_plus
 
 from fastapi import Request, Response
 
@@ -16,6 +13,7 @@ from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorize
 from triplewire.broker.rights import Scope, hash_token
 from triplewire.broker.wire.address_proof import ADDRESS_KEY_HEADER
 from triplewire.broker.wire.media import bare_media_type
+from triplewire.gates.basic_auth import invalid_client_error, is_basic_auth, parse_basic_credentials
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
 from triplewire.gates.http.starlette_body import read_starlette_body
@@ -27,7 +25,6 @@ CLIENT_CREDENTIALS_GRANT_TYPE = "client_credentials"
 _PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 MAX_BODY_BYTES = 64 * 1024
-_BASIC_AUTH_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
 
 
 class OAuthEndpoints:
@@ -46,7 +43,7 @@ class OAuthEndpoints:
                 "a registration must be application/json; request tokens at the token endpoint",
                 code="content_type_error",
             )
-        if has_basic_auth(request) and _parse_body_if_registration(body) is None:
+        if is_basic_auth(request.headers.get("authorization")) and _parse_body_if_registration(body) is None:
             return await self._issue_token_for_sepa_client(request)
         return await self._register_client(request, parse_json_body(body))
 
@@ -101,7 +98,8 @@ class OAuthEndpoints:
         return self._add_address_key(build_token_response(await self._server.issue_token(login, requested_scopes), 200))
 
     async def _issue_token_for_sepa_client(self, request: Request) -> Response:
-        login = await self._server.authenticate(parse_basic_credentials(request), get_client_address(request))
+        candidates = parse_basic_credentials(request.headers.get("authorization"))
+        login = await self._server.authenticate(candidates, get_client_address(request))
         if login is None:
             raise RequestError("the client is not registered, or its secret is wrong", code="unauthorized_client")
         return self._add_address_key(build_token_response(await self._server.issue_token(login), 201))
@@ -124,7 +122,7 @@ class OAuthEndpoints:
         """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
         client_id = get_form_field(form, "client_id")
         secret = get_form_field(form, "client_secret")
-        if has_basic_auth(request):
+        if is_basic_auth(request.headers.get("authorization")):
             candidates = _parse_rfc6749_basic_credentials(request)
             if secret is not None or client_id not in {None, *(name for name, _ in candidates)}:
                 raise RequestError(
@@ -143,7 +141,7 @@ class OAuthEndpoints:
 
 def _parse_rfc6749_basic_credentials(request: Request) -> list[tuple[str, str]]:
     try:
-        return parse_basic_credentials(request)
+        return parse_basic_credentials(request.headers.get("authorization"))
     except Unauthorized as error:
         # RFC 6749 has one error code where SEPA has three.
         raise Unauthorized(
@@ -268,45 +266,3 @@ def get_form_field(form: UrlParameters, name: str) -> str | None:
         return form.get_single(name) or None
     except RequestError as error:
         raise RequestError(error.description, code="invalid_request") from error
-
-
-def has_basic_auth(request: Request) -> bool:
-    """Return whether the Authorization header uses the Basic scheme."""
-    return request.headers.get("authorization", "").split(" ", 1)[0].lower() == "basic"
-
-
-def parse_basic_credentials(request: Request) -> list[tuple[str, str]]:
-    """Return the possible interpretations of the Basic credentials as pairs of client_id and secret.
-
-    The first splits at the last colon without decoding, as SEPA's clients require. The second, if it differs, is
-    also percent-decoded (RFC 6749, 2.3.1).
-
-    Raises:
-        Unauthorized: The credentials are missing (unauthorized_client), are not base64 (invalid_request), or
-            have no colon (invalid_client).
-    """
-    if not has_basic_auth(request):
-        raise _unauthorized_error(
-            "the Authorization header must be Basic, of client_id:client_secret", "unauthorized_client"
-        )
-    encoded = request.headers["authorization"][len("basic") :].strip()
-    try:
-        text = base64.b64decode(encoded, validate=True).decode("utf-8")
-    except (binascii.Error, ValueError) as error:
-        raise _unauthorized_error("the credentials are not UTF-8 in base64", "invalid_request") from error
-    client_id, colon, secret = text.rpartition(":")
-    if not colon:
-        raise _unauthorized_error("the credentials have no colon between client_id and secret", "invalid_client")
-    candidates = [(client_id, secret)]
-    if "%" in text or "+" in text:
-        candidates.append((unquote_plus(client_id), unquote_plus(secret)))
-    return candidates
-
-
-def invalid_client_error() -> Unauthorized:
-    """Return the `invalid_client` error of RFC 6749, which is the same for an unknown client and a wrong secret."""
-    return _unauthorized_error("the client ID or secret is wrong", "invalid_client")
-
-
-def _unauthorized_error(description: str, code: str) -> Unauthorized:
-    return Unauthorized(description, code=code, www_authenticate_challenge=_BASIC_AUTH_CHALLENGE)

@@ -15,6 +15,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import ClientRegistry, RegisteredClient
 from triplewire.broker.security.invitations import Invitation
 from triplewire.broker.security.keys import SigningKeys
+from triplewire.broker.security.passwords import Credentials, PasswordLogin
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
 from triplewire.broker.security.tokens import TokenGranter, TokenGrantResult, TokenIssuer
@@ -119,7 +120,7 @@ class AuthorizationComponents:
     """The dependencies and settings of an `AuthorizationServer`.
 
     Attributes:
-        on_revocation: Called after a client or token was revoked.
+        on_revocation: Called after a client or token was revoked, or a secret may have been replaced.
         issuer: The broker's URL, on which all published URLs are based.
         address_key: The public key with which the brokers of the cluster vouch for their addresses.
         max_token_lifetime_s: The longest time for which a token is valid.
@@ -219,6 +220,8 @@ class AuthorizationServer:
         except Unauthorized:
             components.failed_attempt_limiter.record_failure(address)
             raise
+        if allows_reregistration:
+            components.on_revocation()
         log.info("client %r registered from %s", identity, address)
         return identity, secret
 
@@ -242,12 +245,12 @@ class AuthorizationServer:
                 return AuthenticatedClient(client_id, "")
             self._record_failed_login(client, address)
             return None
-        if client is not None and components.secret_hasher.matches_cached_verification(
-            client_id, client.secret_hash, secret
-        ):
-            return AuthenticatedClient(client_id, client.secret_hash)
+        if login := self._recall_login(client, secret):
+            return login
         async with self._secret_hashing_pool.reserve_thread() as slot:
-            # Check only now, because requests ahead in the queue may have failed.
+            # Requests ahead in the queue may have verified the same secret, or may have failed.
+            if login := self._recall_login(client, secret):
+                return login
             components.failed_attempt_limiter.check_address_not_blocked(address)
             # An invited person has no secret, and takes as long to refuse as an unknown client.
             secret_hash = None if client is None or Invitation.parse(client.secret_hash) else client.secret_hash
@@ -257,6 +260,20 @@ class AuthorizationServer:
                 return None
         components.secret_hasher.cache_successful_verification(client_id, secret_hash, secret)
         return AuthenticatedClient(client_id, secret_hash)
+
+    async def check_password(self, credentials: Credentials, address: str) -> PasswordLogin | None:
+        """Authenticate a client that sends its secret in place of a token. The errors are those of `authenticate`."""
+        login = await self.authenticate(credentials, address)
+        if login is None:
+            return None
+        return PasswordLogin(login.client_id, self.components.registration_policy.allowed_scopes(login.client_id))
+
+    def _recall_login(self, client: RegisteredClient | None, secret: str) -> AuthenticatedClient | None:
+        """Return the client if `secret` is the one with which it has recently logged in."""
+        hasher = self.components.secret_hasher
+        if client is None or not hasher.matches_cached_verification(client.client_id, client.secret_hash, secret):
+            return None
+        return AuthenticatedClient(client.client_id, client.secret_hash)
 
     async def _choose_known_client_credentials(
         self, candidates: list[tuple[str, str]]

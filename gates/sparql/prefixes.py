@@ -6,6 +6,8 @@ import json
 from collections.abc import Callable
 
 from triplewire.broker.errors import MethodNotAllowed
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.rights import Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
@@ -27,5 +29,10 @@ class PrefixesGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for {PREFIXES_URL_PATH}", allowed_methods=METHODS)
-        body = json.dumps({"prefixes": self._get_prefixes()}).encode()
+        prefixes = self._get_prefixes()
+        access = request.client_access
+        if access.is_anonymous and not (Scope.QUERY in access.scopes and access.rights.readable_graphs is None):
+            # The operator's own namespaces would tell the public what the hidden graphs are about.
+            prefixes = dict(entry for entry in prefixes.items() if entry in STANDARD_PREFIXES.items())
+        body = json.dumps({"prefixes": prefixes}).encode()
         await response.send(200, JSON_CONTENT_TYPE, body, [("Cache-Control", "no-store")])

@@ -79,7 +79,7 @@ _READ_RIGHTS_CHANGED_ERROR = (Forbidden.code, 403, "what this client may read ha
 _SUBSCRIBE_SCOPE_LOST_ERROR = (
     "insufficient_scope",
     403,
-    f"the token has no scope {Scope.SUBSCRIBE.value} any more",
+    f"this client has no scope {Scope.SUBSCRIBE.value} any more",
 )
 
 

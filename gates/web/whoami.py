@@ -46,6 +46,8 @@ class WhoamiGate:
     def _identify(self, access: Access) -> tuple[str | None, str | None]:
         if not access.client_id:
             return None, None
+        if access.is_anonymous:
+            return None, "nobody"
         if not access.issuer and access.client_id.startswith(GRANTED_USER_PREFIX):
             return access.client_id.removeprefix(GRANTED_USER_PREFIX), "application"
         return access.name, "provider" if self._provider and access.issuer == self._provider else "broker"

@@ -17,6 +17,8 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
 from triplewire.gates.http.asgi import AsgiScope, Receive, Send, choose_authority
+from triplewire.gates.http.forwarded import TrustedProxies
+from triplewire.gates.http.logins import SECURE_URL_PATH_PREFIX
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
@@ -100,6 +102,7 @@ class WebSocketGate:
         cookie_policy: The pages that may use a token in the handshake. Without a policy, such a token is ignored.
         sort_columns: Rewrites the queries for which a client wants sort keys.
         barrier: Delays sync requests, if this broker replicates another.
+        trusted_proxies: The proxies that may name the client's address in a handshake.
     """
 
     def __init__(  # noqa: PLR0917 - one argument for each dependency
@@ -115,7 +118,9 @@ class WebSocketGate:
         cookie_policy: OriginPolicy | None = None,
         sort_columns: SortColumnRewriter | None = None,
         barrier: ReplicationBarrier | None = None,
+        trusted_proxies: TrustedProxies | None = None,
     ) -> None:
+        self._trusted_proxies = trusted_proxies or TrustedProxies()
         self._sort_columns = sort_columns
         self._barrier = barrier
         self._cookie_policy = cookie_policy
@@ -140,6 +145,8 @@ class WebSocketGate:
 
     async def _serve(self, connection: SubscriberSocket, authority: Authority) -> None:
         handshake_token = self._read_handshake_token(connection, authority)
+        peer = connection.remote_address
+        address = self._trusted_proxies.find_client_address(peer[0], connection.headers) if peer else None
         try:
             session = WebSocketSession(
                 self._scheduler,
@@ -147,7 +154,10 @@ class WebSocketGate:
                 authority,
                 self._quotas,
                 self._renewal_grace_s,
-                address=_get_client_address(connection),
+                address=address,
+                admits_anonymous=not (
+                    "authorization" in connection.headers or connection.path.startswith(f"{SECURE_URL_PATH_PREFIX}/")
+                ),
                 path_error=self._describe_wrong_url_path(connection),
                 handshake_token=handshake_token,
                 sort_columns=self._sort_columns,
@@ -169,7 +179,7 @@ class WebSocketGate:
         registry_entry = SubscriberConnection(
             session.subscriber_id,
             transport_name="websocket",
-            address=_get_client_address(connection),
+            address=address,
             send_queue=session.send_queue,
             get_client_id=lambda: session.client_id,
             disconnect=disconnect,
@@ -237,7 +247,7 @@ class WebSocketGate:
     def _describe_wrong_url_path(self, connection: SubscriberSocket) -> str | None:
         """Return an error description if the client connected to a path other than the subscribe path."""
         path = connection.path
-        if path.removeprefix("/secure").rstrip("/") == self._subscribe_path:
+        if path.removeprefix(SECURE_URL_PATH_PREFIX).rstrip("/") == self._subscribe_path:
             return None
         return f"subscriptions are at {self._subscribe_path}, not at {path:.100}"
 
@@ -260,11 +270,6 @@ class WebSocketGate:
         except Exception:
             log.exception("failed to send to subscriber %d", session.subscriber_id)
             connection.abort()  # the client must notice that it missed a message
-
-
-def _get_client_address(connection: SubscriberSocket) -> str | None:
-    peer = connection.remote_address
-    return peer[0] if peer else None
 
 
 async def _close_when_token_ends(token: HandshakeToken, connection: SubscriberSocket) -> None:

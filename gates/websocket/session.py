@@ -6,7 +6,8 @@ output except the reply to a ping goes through the send queue, so the client rec
 the core produced it.
 
 If security is enabled, each message carries its own token and is executed for that token's client. A message
-without one gets the token of the handshake. Cancel and sync requests need none.
+without one gets the token of the handshake. If that has none either, the message is an anonymous caller's. Cancel and
+sync requests need no token.
 """
 
 from __future__ import annotations
@@ -80,6 +81,7 @@ class WebSocketSession:
         renew_s: float,
         *,
         address: str | None = None,
+        admits_anonymous: bool = False,
         path_error: str | None = None,
         handshake_token: HandshakeToken | None = None,
         sort_columns: SortColumnRewriter | None = None,
@@ -94,6 +96,7 @@ class WebSocketSession:
             quotas: The limits for each client and address.
             renew_s: How long a subscription waits for a new token after its token has expired.
             address: The client's IP address.
+            admits_anonymous: Whether a message without a token gets the rights of anonymous callers, if there are any.
             path_error: If given, every message is answered with a `wrong_path` error that has this description.
             handshake_token: Authenticates the messages that have no token.
             sort_columns: Rewrites the queries for which the client wants sort keys.
@@ -105,6 +108,8 @@ class WebSocketSession:
         self._scheduler = scheduler
         self._limits = limits
         self._authority = authority
+        self._address = address
+        self._admits_anonymous = admits_anonymous
         self._path_error = path_error
         self._handshake_token = handshake_token
         self._sort_columns = sort_columns or SortColumnRewriter()
@@ -112,7 +117,7 @@ class WebSocketSession:
         self._running_subscribes: dict[asyncio.Task[None], _CancellableSubscribe] = {}
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
-        self.is_authenticated = False  # whether the client has sent a valid token
+        self.is_authenticated = False  # whether the client has sent a valid token, or needs none
         self.client_id = ""  # the client ID in the most recent token
         self.send_queue, self._token_expiry_guard = create_send_queue(
             authority, limits, renew_s, self._unsubscriber.queue_unsubscribes
@@ -175,10 +180,7 @@ class WebSocketSession:
         if isinstance(request, SubscribeMessage) and request.wants_steps:
             self.send_queue.enable_steps()
             self._reports_lag |= request.wants_lag and self._barrier is not None
-        if request.authorization is None and self._handshake_token is not None:
-            access = await self._handshake_token.authenticate()
-        else:
-            access = await authenticate(self._authority, request.authorization)
+        access = await self._authenticate(request)
         self.is_authenticated = True
         self.client_id = access.client_id
         self._quota_usage.count_message(access.client_id, size)
@@ -195,6 +197,16 @@ class WebSocketSession:
                 )
                 if self._token_expiry_guard is not None:
                     self._token_expiry_guard.renew_client_token(access, is_explicit=True)
+
+    async def _authenticate(self, request: AuthorizedMessage) -> Access:
+        if request.authorization is None:
+            if self._handshake_token is not None:
+                return await self._handshake_token.authenticate()
+            if self._admits_anonymous and not isinstance(request, RenewTokenMessage):
+                access = self._authority.get_anonymous_access(self._address)
+                if access is not None and Scope.SUBSCRIBE in access.scopes:
+                    return access
+        return await authenticate(self._authority, request.authorization)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         query = request.query

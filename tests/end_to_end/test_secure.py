@@ -58,8 +58,9 @@ def assert_refused(response, status, code):
     """Assert that the response has SEPA's flat error body and an RFC 6750 challenge. Return the challenge."""
     assert (response.status_code, response.json()["error"]) == (status, code), response.text
     assert set(response.json()) == {"error", "status_code", "error_description"}
-    assert response.headers["www-authenticate"].startswith("Bearer")
-    return response.headers["www-authenticate"]
+    challenge = response.headers["www-authenticate"].removeprefix('Basic realm="triplewire", charset="UTF-8", ')
+    assert challenge.startswith("Bearer")
+    return challenge
 
 
 @pytest.mark.parametrize("path", PROTECTED_PATHS)
@@ -104,7 +105,7 @@ def test_health_details_are_only_for_administrators(broker):
         ("Bearer a b", "invalid_request"),
         ("Bearer x.y.z", "invalid_request"),
         ("Bearer é", "invalid_request"),
-        ("Basic YTpi", "invalid_request"),
+        ("Basic YTpi", "invalid_client"),
         ("", "invalid_request"),
         ("bearer a, Bearer b", "invalid_request"),
     ],

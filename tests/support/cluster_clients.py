@@ -37,7 +37,7 @@ def log_in(broker, credentials):
     return {"Authorization": f"Bearer {response.raise_for_status().json()['access_token']}"}
 
 
-def assert_rights_apply_to_updates(broker, operator, sensor):
+def assert_rights_apply_to_updates(broker, operator, sensor, admin_path_status=403):
     """Check the updates of two clients of `PERMISSIONS`, given their Authorization headers."""
     with httpx.Client(base_url=broker.http, headers=sensor, timeout=60) as http:
 
@@ -59,4 +59,4 @@ def assert_rights_apply_to_updates(broker, operator, sensor):
         assert http.delete("/rdf-graph-store?graph=urn:own").status_code == 204
         assert http.delete("/rdf-graph-store?graph=urn:own").status_code == 404
         assert http.put("/rdf-graph-store?graph=urn:own", **turtle).status_code == 201
-        assert http.post("/journal/restricted", content="{}").status_code == 403
+        assert http.post("/journal/restricted", content="{}").status_code == admin_path_status

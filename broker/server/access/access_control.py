@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from triplewire.broker.derived_graphs import SourceSelections
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from triplewire.broker.security.cluster import ClusterSecurity
+    from triplewire.broker.security.passwords import PasswordAuthority
     from triplewire.gates.oauth.server import AuthorizationServer
 
 
@@ -29,6 +32,8 @@ class AccessControl:
         cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
         authorization_server: Issues tokens, unless only an identity provider does.
         session_path: The URL path below which the web interface starts sessions, or "" if it cannot.
+        passwords: Validates the names and secrets that clients send in place of tokens, if the broker can.
+        running: Returns the context in which the components do their background work.
     """
 
     token_authority: Authority = field(default_factory=AllowAllAuthority)
@@ -39,3 +44,5 @@ class AccessControl:
     cluster_security: ClusterSecurity | None = None
     authorization_server: AuthorizationServer | None = None
     session_path: str = ""
+    passwords: PasswordAuthority | None = None
+    running: Callable[[Supervisor], AbstractAsyncContextManager[None]] = lambda _: nullcontext()

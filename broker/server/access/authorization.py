@@ -39,6 +39,7 @@ from triplewire.gates.stream.source_graphs import find_configured_source_graphs
 
 from .access_control import AccessControl
 from .addresses import accepts_leader_tokens, create_address_endpoints
+from .passwords import add_passwords
 from .state_folders import describe_exposed_folders
 
 log = logging.getLogger("triplewire.broker.security")
@@ -111,7 +112,9 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
             access_control, token_authority=ClusterAuthority(authority, cluster), cluster_security=cluster
         )
     if security.provider and not (security.directory or config.store.data):
-        return _add_follower_routes(config, access_control) if accepts_leader_tokens(config) else access_control
+        if accepts_leader_tokens(config):
+            access_control = _add_follower_routes(config, access_control)
+        return add_passwords(config, access_control, authority)
 
     def list_session_keys() -> list[bytes]:
         return [session_key] if cluster is None else cluster.list_session_keys()
@@ -146,13 +149,14 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     sharing_routes = create_sharing_routes(server, permissions, lambda: [*list_session_keys(), *public_session_keys])
     address_routes = create_address_routes(create_address_endpoints(config, list_session_keys))
     sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
-    return replace(
+    access_control = replace(
         access_control,
         oauth_routes=(routes, sharing_routes, address_routes),
         unauthenticated_paths=_collect_unauthenticated_paths(config, routes) | sharing_paths,
         authorization_server=server,
         session_path=SESSION_URL_PATH,
     )
+    return add_passwords(config, access_control, authority)
 
 
 def _add_follower_routes(config: Config, access_control: AccessControl) -> AccessControl:

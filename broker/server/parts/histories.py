@@ -14,6 +14,7 @@ from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
 from triplewire.broker.writer_definitions import WriterDefinitions
 from triplewire.gates.history import paths
+from triplewire.gates.http.logins import Caller
 from triplewire.gates.http.router import Router
 from triplewire.gates.sparql import update
 
@@ -105,7 +106,9 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         """Add /history, unless the operator has given that path another use."""
         if paths.HISTORY_URL_PATH not in astuple(self.context.config.paths):
             gate = paths.OptionalHistoryGate(lambda: None if self._service is None else self._service.gate)
-            router.add_route(paths.HISTORY_URL_PATH, gate, paths.METHODS, None, with_subpaths=True)
+            router.add_route(
+                paths.HISTORY_URL_PATH, gate, paths.METHODS, None, with_subpaths=True, also_admits=Caller.ANONYMOUS
+            )
 
     def close(self) -> None:
         """End the reads, commit the waiting points, and close the files."""

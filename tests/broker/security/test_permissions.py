@@ -179,3 +179,20 @@ def test_failed_reload_keeps_the_old_permissions_and_logs_the_error(permissions,
         assert not loaded.reload()
     assert loaded.get_client_scopes_and_rights("a")[0] == {Scope.QUERY}
     assert str(path) in caplog.text
+
+
+@pytest.mark.parametrize(
+    "line", ['scopes = ["admin"]', 'scopes = ["publish"]', 'follow = ["*"]', 'groups = ["staff"]', "provider = true"]
+)
+def test_anonymous_callers_cannot_get_administration_streams_or_groups(tmp_path, line):
+    path = tmp_path / "permissions.toml"
+    path.write_text(f'[groups.staff]\nscopes = ["admin"]\n[anonymous]\n{line}')
+    with pytest.raises(ConfigError, match=rf"anonymous\.{line.split()[0]}"):
+        Permissions(path)
+
+
+def test_neither_the_default_section_nor_a_missing_file_admits_anonymous_callers(tmp_path):
+    path = tmp_path / "permissions.toml"
+    path.write_text('[default]\nscopes = ["query"]\nread = ["*"]\n[clients.anonymous]\nscopes = ["query"]')
+    assert Permissions(path).anonymous_scopes_and_rights is None
+    assert Permissions().anonymous_scopes_and_rights is None

@@ -11,12 +11,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import RequestError, RequestTooLarge, Unauthorized, UnsupportedMediaType
+from triplewire.gates.basic_auth import is_basic_auth, parse_basic_credentials
 from triplewire.gates.oauth.endpoints import (
     MAX_BODY_BYTES,
     get_form_field,
-    has_basic_auth,
     has_form_body,
-    parse_basic_credentials,
     parse_form_body,
     parse_json_body,
     read_oauth_body,
@@ -126,20 +125,19 @@ def test_empty_form_field_is_absent_and_a_repeated_field_is_rejected():
     ],
 )
 def test_basic_credentials_are_split_at_the_last_colon_and_then_percent_decoded(text, readings):
-    assert parse_basic_credentials(request(authorization=encode_basic_auth(text))) == readings
+    assert parse_basic_credentials(encode_basic_auth(text)) == readings
 
 
 @given(st.text(st.characters(min_codepoint=33, max_codepoint=255), max_size=50))
 def test_arbitrary_authorization_header_parses_or_is_rejected_without_being_echoed(value):
     for authorization in (value, f"Basic {value}"):
-        http_request = request(authorization=authorization)
         rejection = None
         try:
-            assert parse_basic_credentials(http_request)
+            assert parse_basic_credentials(authorization)
         except Unauthorized as error:
             rejection = error
         if rejection is None:
-            assert has_basic_auth(http_request)
+            assert is_basic_auth(authorization)
         else:
             assert rejection.code in {"unauthorized_client", "invalid_request", "invalid_client"}
             assert len(value) < 12 or value not in rejection.description

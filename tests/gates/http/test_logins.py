@@ -1,0 +1,292 @@
+"""Logins with a name and a secret, and callers without a login, at a real broker."""
+
+from __future__ import annotations
+
+import base64
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+from support.events import EventStream
+from support.raw import RawHttpConnection
+from support.secured import PERMISSIONS, SecuredBroker
+from support.subscriber import Subscriber, values
+
+ANONYMOUS = '[anonymous]\nscopes = ["query", "subscribe"]\nread = ["urn:public"]\n'
+TEMPORARY_CLIENTS = "".join(
+    f'[clients.{name}]\nscopes = ["query", "update"]\nread = ["*"]\nwrite = ["*"]\n'
+    for name in ("revoked", "replaced", "demoted")
+)
+ALL_PERMISSIONS = PERMISSIONS + TEMPORARY_CLIENTS + ANONYMOUS
+LISTED_ORIGIN = "https://listed.example"
+ALL_VALUES = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } ORDER BY ?o"
+INSERT = "INSERT DATA { GRAPH <urn:hidden> { <urn:s> <urn:p> 'hidden' } }"
+TURTLE = {"content": "<urn:s> <urn:p> 'hidden' .", "headers": {"Content-Type": "text/turtle"}}
+WRITES = [
+    ("POST", "/update", {"data": {"update": INSERT}}),
+    ("POST", "/update", {"content": INSERT, "headers": {"Content-Type": "application/sparql-update"}}),
+    ("POST", "/sparql", {"data": {"update": INSERT}}),
+    ("POST", "/sparql", {"content": INSERT, "headers": {"Content-Type": "application/sparql-update"}}),
+    ("POST", "/secure/update", {"data": {"update": INSERT}}),
+    ("POST", "/sparql?graph=urn:hidden", TURTLE),
+    ("PUT", "/rdf-graph-store?graph=urn:hidden", TURTLE),
+]
+FIREFOX = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0"
+FOREIGN_REQUESTS = {
+    "form": {"Origin": "https://other.example", "Sec-Fetch-Site": "cross-site"},
+    "sandboxed form": {"Origin": "null", "Sec-Fetch-Site": "cross-site"},
+    "image": {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "image"},
+    "image of a sibling host": {"Sec-Fetch-Site": "same-site", "Sec-Fetch-Dest": "image"},
+    "link": {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "document"},
+    "redirected link in a mail": {"Sec-Fetch-Site": "none"},
+    "same host without TLS": {"Origin": "http://broker", "Host": "broker", "Sec-Fetch-Site": "cross-site"},
+    "form without TLS": {"Origin": "http://other.example"},
+    "image without TLS": {"User-Agent": FIREFOX},
+}
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    settings = (
+        f"http.allowed_origins=*,{LISTED_ORIGIN}",
+        "http.trusted_proxies=127.0.0.1",
+        "security.reregistration=true",
+        "security.attempts_per_minute=20",
+        "limits.client_subscriptions=3",
+        "sparql.prefixes.merger=urn:merger:",
+    )
+    with SecuredBroker(tmp_path_factory.mktemp("logins"), *settings, permissions=ALL_PERMISSIONS) as broker:
+        data = "<urn:s> <urn:p> 'default' GRAPH <urn:public> { <urn:s> <urn:p> 'public' }"
+        broker.update(f"INSERT DATA {{ {data} }} ; {INSERT}").raise_for_status()
+        yield broker
+
+
+@pytest.fixture
+def reload_with(secured):
+    """Function that puts other permissions in force until the end of the test."""
+
+    def reload(permissions):
+        secured.permissions.write_text(permissions)
+        return secured.http.post("/reload", headers=secured.owner_headers())
+
+    yield reload
+    reload(ALL_PERMISSIONS).raise_for_status()
+
+
+def password(secured, name="all"):
+    return name, secured.secret(name)
+
+
+def select(secured, path="/query", headers=None, **options):
+    """Return the values that a caller can read, or the status of its refusal."""
+    headers = {"Accept": "text/csv"} | (headers or {})
+    response = secured.http.get(path, params={"query": ALL_VALUES}, headers=headers, **options)
+    return response.text.split()[1:] if response.is_success else response.status_code
+
+
+def send_repeatedly(connection, credentials, sparql=INSERT):
+    """Send the same update three times, so that the last takes the fast path, and return the distinct statuses."""
+    login = ""
+    if credentials is not None:
+        login = f"Authorization: Basic {base64.b64encode(':'.join(credentials).encode()).decode()}\r\n"
+    request = (
+        f"POST /update HTTP/1.1\r\nHost: localhost\r\n{login}Content-Type: application/sparql-update\r\n"
+        f"Content-Length: {len(sparql)}\r\n\r\n{sparql}"
+    )
+    statuses = set()
+    for _ in range(3):
+        connection.send(request)
+        statuses.add(connection.response("POST")[0])
+    return statuses
+
+
+# Names and secrets
+
+
+@pytest.mark.parametrize(("method", "path", "options"), WRITES)
+def test_write_is_challenged_and_then_accepted_with_a_password(secured, method, path, options):
+    refusal = secured.http.request(method, path, **options)
+    assert refusal.status_code == 401
+    assert refusal.headers.get_list("www-authenticate")[0].startswith("Basic realm=")
+    assert secured.http.request(method, path, auth=password(secured), **options).is_success
+    assert secured.http.request(method, path, auth=password(secured, "reader"), **options).status_code == 403
+
+
+def test_password_and_token_identify_the_same_client(secured):
+    options = {"data": {"update": INSERT}, "params": {"idempotency-key": "shared"}}
+    secured.http.post("/update", auth=password(secured), **options).raise_for_status()
+    assert "idempotent-replayed" in secured.http.post("/update", headers=secured.headers(), **options).headers
+    assert select(secured, auth=password(secured, "reader")) == ["default", "hidden", "public"]
+    assert select(secured, auth=password(secured, "some")) == []  # not even what is public
+    assert select(secured, auth=password(secured, "nobody")) == 403
+
+
+def test_invited_person_has_no_password(secured):
+    code = secured.invite("ann").rpartition("=")[2]
+    assert [select(secured, auth=("ann", secret)) for secret in ("", code)] == [401, 401]
+
+
+@pytest.mark.parametrize("change", ["revoked", "replaced", "demoted"])
+def test_change_of_a_client_applies_to_the_next_request_of_an_open_connection(secured, reload_with, change):
+    credentials = password(secured, change)
+    with RawHttpConnection(secured.running.http) as connection:
+        assert send_repeatedly(connection, credentials) == {200}
+        if change == "revoked":
+            secured.http.delete("/oauth/clients/revoked", headers=secured.owner_headers()).raise_for_status()
+        elif change == "replaced":
+            registration = {"register": {"client_identity": change, "grant_types": ["client_credentials"]}}
+            new_secret = secured.http.post("/oauth/register", json=registration).json()["credentials"]["client_secret"]
+        else:
+            reload_with(PERMISSIONS).raise_for_status()
+        assert send_repeatedly(connection, credentials) == {403 if change == "demoted" else 401}
+        if change == "replaced":
+            assert send_repeatedly(connection, (change, new_secret)) == {200}
+
+
+def test_wrong_secrets_count_against_the_limit_of_the_token_endpoint(secured):
+    guesser = {"X-Forwarded-For": "192.0.2.1"}
+    assert select(secured, auth=password(secured)) != 401
+    statuses = [select(secured, headers=guesser, auth=("all", f"guess-{number}")) for number in range(21)]
+    assert statuses == [401] * 20 + [429]
+    form = {"grant_type": "client_credentials"}
+    assert secured.http.post("/oauth/token", data=form, headers=guesser, auth=("all", "guess")).status_code == 429
+    assert select(secured, headers=guesser, auth=password(secured)) == ["default", "hidden", "public"]
+    assert select(secured, headers={"X-Forwarded-For": "192.0.2.2"}, auth=("all", "guess")) == 401
+
+
+def test_concurrent_first_requests_of_a_client_all_succeed(secured):
+    credentials = password(secured, "admin")
+    with ThreadPoolExecutor(8) as pool:
+        results = list(pool.map(lambda _: select(secured, auth=credentials), range(8)))
+    assert results == [["default", "hidden", "public"]] * 8
+
+
+@pytest.mark.parametrize("kind", FOREIGN_REQUESTS)
+def test_password_that_a_browser_adds_to_a_foreign_request_is_refused(secured, kind):
+    options = {"headers": FOREIGN_REQUESTS[kind], "auth": password(secured)}
+    assert select(secured, auth=password(secured)) != 403  # the password is now cached
+    assert select(secured, **options) == 403
+    assert secured.http.post("/update", data={"update": "DROP ALL"}, **options).status_code == 403
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Sec-Fetch-Site": "same-origin"},
+        {"Origin": LISTED_ORIGIN, "Sec-Fetch-Site": "cross-site"},
+        {"Sec-Fetch-Mode": "cors", "User-Agent": "node"},
+        {"User-Agent": "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.22631; en-US) PowerShell/7.4.1"},
+    ],
+)
+def test_own_and_listed_pages_and_programs_may_send_a_password(secured, headers):
+    assert select(secured, headers=headers, auth=password(secured)) == ["default", "hidden", "public"]
+
+
+@pytest.mark.parametrize("headers", [{"Sec-Fetch-Site": "same-origin"}, *FOREIGN_REQUESTS.values()])
+@pytest.mark.parametrize("credentials", [None, ("all", "wrong")])
+def test_browser_gets_no_challenge_that_opens_its_dialog(secured, headers, credentials):
+    response = secured.http.post("/update", data={"update": INSERT}, headers=headers, auth=credentials)
+    assert response.status_code in {401, 403}
+    assert "basic" not in response.headers.get("www-authenticate", "").lower()
+    assert "access-control-allow-credentials" not in response.headers
+
+
+@pytest.mark.parametrize("path", ["/update", "/sparql"])
+def test_get_with_a_password_applies_no_update(secured, path):
+    assert secured.http.get(path, params={"update": "DROP ALL"}, auth=password(secured)).is_client_error
+    assert select(secured) == ["public"]
+
+
+# Anonymous callers
+
+
+def test_anonymous_caller_reads_only_the_public_graph(secured):
+    assert select(secured) == select(secured, "/sparql") == ["public"]
+    assert secured.http.get("/rdf-graph-store?graph=urn:public").status_code == 200
+    for graph in "urn:hidden", "urn:absent":
+        response = secured.http.get("/rdf-graph-store", params={"graph": graph})
+        assert (response.status_code, response.headers["www-authenticate"][:5]) == (401, "Basic")
+    with secured.subscriber() as subscriber, EventStream(secured.http, ALL_VALUES) as events:
+        assert values(subscriber.subscribe(ALL_VALUES)["addedResults"]) == [{"o": "public"}]
+        assert values(events.next_event().notification["addedResults"]) == [{"o": "public"}]
+    identity = secured.http.get("/whoami").json()
+    assert (identity["name"], identity["authenticated_by"], identity["streams"]) == (None, "nobody", [])
+
+
+def test_own_prefixes_are_public_only_if_all_graphs_are(secured, reload_with):
+    assert secured.http.get("/prefixes").json()["prefixes"].keys() == {"rdf", "rdfs", "owl", "xsd"}
+    reload_with(PERMISSIONS + ANONYMOUS.replace("urn:public", "*")).raise_for_status()
+    assert "merger" in secured.http.get("/prefixes").json()["prefixes"]
+
+
+def test_paths_below_secure_always_need_a_login(secured):
+    assert select(secured, "/secure/sparql") == 401
+    with Subscriber(secured.running.ws.replace("/subscribe", "/secure/subscribe")) as subscriber:
+        assert subscriber.exchange({"subscribe": {"sparql": ALL_VALUES}})["status_code"] == 401
+
+
+@pytest.mark.parametrize("login", ["Bearer x.y.z", "Bearer", "Basic YTpi", "Basic", "Digest a=b", "", "revoked"])
+def test_wrong_login_is_never_anonymous(secured, login):
+    if login == "revoked":
+        token = secured.token()
+        secured.http.post("/oauth/revoke", data={"token": token}, auth=password(secured)).raise_for_status()
+        login = f"Bearer {token}"
+    headers = {"Authorization": login, "X-Forwarded-For": "192.0.2.3"}
+    assert select(secured, headers=headers) == 401
+    with EventStream(secured.http, ALL_VALUES, headers=headers) as events:
+        assert events.response.status_code == 401
+    with Subscriber(secured.running.ws, additional_headers=headers) as subscriber:
+        assert subscriber.exchange({"subscribe": {"sparql": ALL_VALUES}})["status_code"] == 401
+
+
+@pytest.mark.parametrize("login", ["Bearer x.y.z", "Bearer ", "Basic YTpi", {"token": "x"}, 1])
+def test_wrong_login_in_a_message_is_never_anonymous(secured, login):
+    with secured.subscriber() as subscriber:
+        assert subscriber.exchange({"subscribe": {"sparql": ALL_VALUES, "authorization": login}})["status_code"] == 401
+
+
+def test_message_without_a_token_gains_nothing_from_an_earlier_token(secured):
+    with secured.subscriber() as subscriber:
+        spuid = subscriber.subscribe(ALL_VALUES, authorization=f"Bearer {secured.token()}")["spuid"]
+        assert values(subscriber.subscribe(ALL_VALUES)["addedResults"]) == [{"o": "public"}]
+        assert subscriber.exchange({"unsubscribe": {"spuid": spuid}})["error"] == "sid_not_found"
+        assert subscriber.exchange({"renew": {}})["status_code"] == 401
+
+
+def test_each_address_has_the_quotas_of_a_client(secured):
+    def connect(address):
+        return Subscriber(secured.running.ws, additional_headers={"X-Forwarded-For": address})
+
+    with connect("192.0.2.4") as first, connect("192.0.2.4") as second, connect("192.0.2.5") as other:
+        for _ in range(3):
+            first.subscribe(ALL_VALUES)
+        assert second.exchange({"subscribe": {"sparql": ALL_VALUES}})["error"] == "too_many_requests"
+        with EventStream(secured.http, ALL_VALUES, headers={"X-Forwarded-For": "192.0.2.4"}) as events:
+            assert events.response.status_code == 429
+        other.subscribe(ALL_VALUES)
+
+
+@pytest.mark.parametrize(
+    ("section", "result"), [("", 401), ("[anonymous]", 401), (ANONYMOUS.replace("urn:public", "default"), ["default"])]
+)
+def test_reload_applies_to_anonymous_queries_and_subscriptions(secured, reload_with, section, result):
+    with secured.subscriber() as subscriber, EventStream(secured.http, ALL_VALUES) as events:
+        subscriber.subscribe(ALL_VALUES)
+        events.next_event()
+        reload_with(PERMISSIONS + section).raise_for_status()
+        assert subscriber.hear()["status_code"] == 403
+        assert json.loads(events.next_event().data)["status_code"] == 403
+    assert select(secured) == result
+
+
+def test_anonymous_write_beyond_its_rights_is_challenged(secured, reload_with):
+    reload_with(f'{PERMISSIONS}[anonymous]\nscopes = ["update"]\nwrite = ["urn:guests"]').raise_for_status()
+    with RawHttpConnection(secured.running.http) as connection:
+        assert send_repeatedly(connection, None, "DELETE DATA { GRAPH <urn:guests> { <a> <b> 1 } }") == {200}
+        assert send_repeatedly(connection, None, "DELETE DATA { GRAPH <urn:hidden> { <a> <b> 1 } }") == {401}
+    assert select(secured) == 401
+
+
+def test_stream_port_needs_a_login(secured):
+    assert httpx.get(f"{secured.running.streams}/events/long-polling?non-blocking=1").status_code == 401
