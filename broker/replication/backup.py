@@ -7,10 +7,15 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator
 
-from aiokafka.errors import GroupCoordinatorNotAvailableError, KafkaError, OffsetOutOfRangeError
+from aiokafka.errors import (
+    GroupCoordinatorNotAvailableError,
+    KafkaError,
+    OffsetOutOfRangeError,
+    UnknownTopicOrPartitionError,
+)
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.outbound.kafka import describe_error
 from triplewire.broker.runtime.backoff import Backoff
@@ -58,28 +63,30 @@ async def fill_unused_topics(
         StoreError: Kafka is unavailable, or a broker has written to the topics.
     """
     with _use_topics(config) as topics:
-        await _prepare_topics(topics)
-        survey = await _survey_topics(topics)
+        survey = await _prepare_topics(topics)
         if not _is_unused(survey):
             raise StoreError(f"the topic {config.topic} has been used; restore into a new journal.topic")
         await _publish_records(topics, last_records, survey.journal_topic.max_value_bytes)
         await publish_dataset(topics, store, state, TopicPosition(sequence=store.dataset.last_sequence_number), survey)
 
 
-async def _prepare_topics(topics: KafkaJournalTopics) -> None:
-    """Create the topics. A new Kafka cluster needs a moment to set up its coordinator of transactions."""
+async def _prepare_topics(topics: KafkaJournalTopics) -> TopicSurvey:
+    """Create the topics, and return what they hold once Kafka is ready for them.
+
+    Kafka's controller confirms a new topic before the other nodes know it, so the topic can look deleted for a moment.
+    A new Kafka cluster also needs a moment to set up its coordinator of transactions.
+    """
     deadline = time.monotonic() + 3 * KAFKA_TIMEOUT_S
     backoff = Backoff(max_s=1.0)
     async with TopicAdmin.connect(topics) as admin:
         while True:
             try:
                 await admin.prepare_topics()
-            except GroupCoordinatorNotAvailableError:
+                return await _survey_topics(topics)
+            except (GroupCoordinatorNotAvailableError, JournalTopicDamaged, UnknownTopicOrPartitionError):
                 if time.monotonic() > deadline:
                     raise
-                await asyncio.sleep(backoff.next_delay_s())
-            else:
-                return
+            await asyncio.sleep(backoff.next_delay_s())
 
 
 async def _publish_records(topics: KafkaJournalTopics, records: Iterable[JournalRecord], max_bytes: int) -> None:

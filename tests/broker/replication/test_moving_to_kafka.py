@@ -7,6 +7,8 @@ import shutil
 
 import httpx
 import pytest
+from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.errors import UnknownTopicOrPartitionError
 from paho.mqtt import publish
 from support.backups import (
     LossyLink,
@@ -139,3 +141,21 @@ def test_restore_names_what_the_cluster_has_no_place_for(sharing, tmp_path, caps
     assert run("restore", tmp_path / "data", *sharing.settings) == 0
 
     assert "clients.db, history/, keys/" in capsys.readouterr().out
+
+
+def test_restore_waits_until_kafka_knows_the_new_topics(sharing, tmp_path, monkeypatch):
+    single = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
+    assert single.stop() == 0
+    describe_configs = AIOKafkaAdminClient.describe_configs
+    outdated_answers = [UnknownTopicOrPartitionError.errno] * 4
+
+    async def describe_configs_late(admin, resources):
+        responses = await describe_configs(admin, resources)
+        if resources[0].name.endswith("-snapshots") and outdated_answers:
+            responses[0].resources = [(outdated_answers.pop(), *responses[0].resources[0][1:])]
+        return responses
+
+    monkeypatch.setattr(AIOKafkaAdminClient, "describe_configs", describe_configs_late)
+
+    assert run("restore", tmp_path / "data", *sharing.settings) == 0
+    assert not outdated_answers
