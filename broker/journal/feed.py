@@ -60,6 +60,10 @@ def encode_heartbeat(sequence: int) -> bytes:
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
+class RecordTooLarge(ValueError):
+    """A record of the feed exceeds the parser's limit."""
+
+
 class JournalFeedParser:
     """Incremental parser for a feed of records and heartbeats, whose bytes may be split anywhere."""
 
@@ -73,6 +77,7 @@ class JournalFeedParser:
 
         Raises:
             ValueError: The bytes are neither a valid record nor a valid heartbeat.
+            RecordTooLarge: A record exceeds the limit.
         """
         self._buffer += data
         messages: list[FeedMessage] = []
@@ -96,8 +101,10 @@ class JournalFeedParser:
         if len(data) - offset < RECORD_HEADER.size:
             return None
         _, flags, length, payload_crc, sequence, time_ms, header_crc = RECORD_HEADER.unpack_from(data, offset)
-        if zlib.crc32(data[offset : offset + RECORD_HEADER.size - 4]) != header_crc or length > self._max_record_bytes:
+        if zlib.crc32(data[offset : offset + RECORD_HEADER.size - 4]) != header_crc:
             raise ValueError("corrupt record header")
+        if length > self._max_record_bytes:
+            raise RecordTooLarge(f"record {sequence} has {length} bytes, but the limit is {self._max_record_bytes}")
         end = offset + RECORD_HEADER.size + length
         if len(data) < end:
             return None

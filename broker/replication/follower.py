@@ -30,6 +30,7 @@ from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Go
 from triplewire.broker.journal.feed import (
     JournalFeedParser,
     JournalHeartbeat,
+    RecordTooLarge,
     SnapshotStreamHeader,
     decode_and_normalize_record,
     load_snapshot,
@@ -123,6 +124,7 @@ class Follower:
     def __init__(self, config: FollowConfig, paths: PathsConfig, dataset: Dataset) -> None:
         self.replication_state = ReplicationState()
         self.last_error = ""  # why replication last failed
+        self.display_url = redact_url_credentials(config.url)
         self._config = config
         self._journal_url = f"{config.url.rstrip('/')}{paths.journal}"
         self._dataset = dataset
@@ -227,13 +229,6 @@ class Follower:
             self._leader_journal_epoch_id = response.headers.get(JOURNAL_EPOCH_ID_HEADER, "")
             self.replication_state.connected = self.replication_state.is_catching_up = True
             self.replication_state.connection_count += 1
-            if self.last_error:
-                log.info(
-                    "%s: replication resumed after record %d",
-                    self._config.url,
-                    self.replication_state.applied_sequence_number,
-                )
-                self.last_error = ""
             await self._apply_record_feed(response, scheduler)
         raise LeaderUnavailable("the leader ended the connection")
 
@@ -246,10 +241,14 @@ class Follower:
                     raise ResyncRequired(await _describe_response(response))
                 await _raise_for_status(response)
                 yield response
+        except httpx.ReadTimeout as error:
+            raise LeaderUnavailable(f"no data for {self._config.silence_s:g} s (follow.silence_s)") from error
         except httpx.HTTPError as error:
             raise LeaderUnavailable(f"the connection broke: {error!r:.200}") from error
         except ClientError as error:
             raise _translate_auth_token_error(error) from error
+        except RecordTooLarge as error:
+            raise LeaderUnavailable(f"{error} (follow.record_bytes)") from error
         except (ValueError, SyntaxError) as error:
             raise LeaderUnavailable(f"invalid data from the leader: {error}") from error
 
@@ -259,9 +258,9 @@ class Follower:
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
         try:
             async for data in response.aiter_raw():
-                self.replication_state.last_received_at = time.monotonic()
+                messages = parser.feed(data)
                 has_heartbeat = False  # the leader sends one after all records that it has
-                for message in parser.feed(data):
+                for message in messages:
                     if isinstance(message, JournalHeartbeat):
                         has_heartbeat = True
                         self.replication_state.leader_sequence_number = max(
@@ -285,12 +284,22 @@ class Follower:
                         await self._wait_for_pending_records(pending, self._config.waiting // 2)
                 await self._wait_for_pending_records(pending, 0)
                 self.replication_state.is_catching_up &= not has_heartbeat
+                if messages:
+                    self._record_progress()
         finally:
             # Each pending record is either applied, or rejected because an earlier record was.
             await asyncio.gather(*(future for _, future in pending), return_exceptions=True)
             for frame, future in pending:
                 if future.done() and not future.cancelled() and future.exception() is None:
                     self._mark_record_applied(frame.sequence_number, frame.time_ms, future.result())
+
+    def _record_progress(self) -> None:
+        """Note that data has taken effect. Its arrival is not enough: each connection may fail at one record."""
+        state = self.replication_state
+        state.last_received_at = time.monotonic()
+        if self.last_error:
+            log.info("%s: replication has resumed, up to record %d", self.display_url, state.applied_sequence_number)
+            self.last_error = ""
 
     async def _wait_for_pending_records(
         self, pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]], max_remaining: int
@@ -385,7 +394,7 @@ class Follower:
 
     def health(self) -> dict[str, Any]:
         """Return the replication state for `/health`."""
-        return self.replication_state.to_health_report(redact_url_credentials(self._config.url))
+        return self.replication_state.to_health_report(self.display_url)
 
 
 def _load_snapshot_into_new_store(file: IO[bytes]) -> tuple[SnapshotStreamHeader, pyoxigraph.Store]:

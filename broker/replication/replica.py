@@ -74,6 +74,7 @@ class KafkaReplica:
     def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler, auth: httpx.Auth | None) -> None:
         self._config = config.journal
         self._topics = KafkaJournalTopics(config.journal, KAFKA_TIMEOUT_S)
+        self.display_url = self._topics.address.display_url
         self.copy = LocalCopy(store, scheduler)
         self.replication_state = self.copy.progress
         self.last_error = ""
@@ -102,7 +103,7 @@ class KafkaReplica:
         """
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         damage_count = 0
-        url = self._topics.address.display_url
+        url = self.display_url
         while True:
             try:
                 content = await self._prepare_and_load_topics()
@@ -420,7 +421,8 @@ class KafkaReplica:
     def health_problems(self) -> dict[str, str]:
         """Return a description of each current problem, by its name in the health report."""
         topics = self._survey.journal_topic, self._survey.snapshot_topic
-        kafka_problem = self.damage or self._transition_error or self.election.last_error
+        error = self._transition_error or self.election.last_error
+        kafka_problem = self.damage or (f"{self.display_url}: {error}" if error else "")
         problems = {
             "updates": kafka_problem or self.writer_probe.describe_problem(),
             "syncing": "; ".join(filter(None, (topic.describe_retention_problem() for topic in topics))),
@@ -435,7 +437,7 @@ class KafkaReplica:
 
     def _report_error(self, message: str, bug: Exception | None = None) -> None:
         if message != self.last_error:
-            log.warning("%s: %s", self._topics.address.display_url, message, exc_info=bug)
+            log.warning("%s: %s", self.display_url, message, exc_info=bug)
         self.last_error = message
 
     async def close(self) -> None:

@@ -139,7 +139,8 @@ class Replication:
             return Status()
         problems = {} if self.cluster is None else self.cluster.health_problems()
         if (lag_s := follower.replication_state.lag_s) > _MAX_HEALTHY_LAG_S:
-            problems["leader"] = f"the local data is {lag_s:.0f} s old: {follower.last_error}"
+            staleness = f"the local copy of {follower.display_url} is {lag_s:.0f} s old"
+            problems["leader"] = ": ".join(filter(None, (staleness, follower.last_error)))
         return Status({"following": follower.health()}, problems)
 
 

@@ -16,6 +16,7 @@ from triplewire.broker.journal import feed
 from triplewire.broker.journal.feed import (
     JournalFeedParser,
     JournalHeartbeat,
+    RecordTooLarge,
     SnapshotStream,
     decode_and_normalize_record,
     encode_heartbeat,
@@ -74,7 +75,7 @@ def test_flipped_bit_in_the_replication_stream_never_yields_a_wrong_message(sent
 
 
 def test_oversized_replicated_record_is_rejected_as_soon_as_its_header_arrives(sent):
-    with pytest.raises(ValueError, match="header"):
+    with pytest.raises(RecordTooLarge):
         JournalFeedParser(10).feed(sent[:60])
 
 
