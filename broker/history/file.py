@@ -26,8 +26,9 @@ from .divergence import end_divergence_at_correction, mark_divergence_as_missing
 from .editing import Editing
 from .edits import Edit, EditOutcome
 from .future_points import move_future_points
+from .loss_report import LossReport
 from .point_store import PointBuffer, PointRow, PointStore
-from .points import NO_VALUE_TYPE, Position
+from .points import NO_VALUE_TYPE, Period, Position
 from .present_rows import PresentRows
 from .recent_points import RecentPoints
 from .recording import Recording
@@ -81,6 +82,7 @@ class _Effects:
     rows: list[PointRow] = field(default_factory=list)
     reconciled_point_count: int = 0
     expires_cursors: bool = False
+    missing_period: Period | None = None
     outcomes: list[tuple[Edit, EditOutcome]] = field(default_factory=list)
 
 
@@ -95,6 +97,7 @@ class HistoryFile:
         position: The last record that the file on disk covers, or None if the file is new.
         graphs: The graphs from which points may have been recorded, under any definition so far, or None for all.
         recorded_point_count: The points written since the file was opened.
+        loss_report: The report of the last period that has become missing.
         was_interrupted: Whether the last broker that had the file open did not close it.
     """
 
@@ -104,6 +107,7 @@ class HistoryFile:
         self._has_time = True
         self._key_column_count = 1
         self.recorded_point_count = 0
+        self.loss_report = LossReport()
         with translate_sqlite_errors(StoreError, str(path)):
             self._database = GuardedDatabase(path, partial(connect_for_writing, path))
             try:
@@ -177,6 +181,7 @@ class HistoryFile:
         records.
         """
         effects = _Effects()
+        is_new = self.position is None
         with self._transaction(may_defer=may_defer) as points:
             recording = Recording(self._database, self._series, points, self._competing_values)
             for change in changes:
@@ -188,6 +193,8 @@ class HistoryFile:
                 self._state.commit_count = self.recent_points.prepare_commit(effects.rows)
         self.recent_points.confirm_commit()
         self.recorded_point_count += len(effects.rows) + effects.reconciled_point_count
+        if effects.missing_period is not None and not is_new:  # a new file has not lost the time before it
+            self.loss_report.record(effects.missing_period)
         return effects.outcomes
 
     def correct(self, changes: Iterable[Change], present_rows: PresentRows | None) -> None:
@@ -223,6 +230,7 @@ class HistoryFile:
     def _apply_change(self, change: Change, recording: Recording, effects: _Effects) -> None:
         if change.missing_period is not None:
             self._database.execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
+            effects.missing_period = change.missing_period
         if change.lost_after_ms is not None:
             self._note_lost_edits(change.lost_after_ms, recording.points)
         if change.differs_since_ms is not None:

@@ -60,6 +60,7 @@ class History:
     def health(self) -> dict[str, Any]:
         """Return the history's entry in the health report."""
         skipping = "" if self.definition.settings.filters else self.tracker.skipped_rows.describe_problem()
+        failure = self.damage or self.writer.describe_problem() or self.tracker.error
         return {
             "recorded": self.file.recorded_point_count,
             "waiting": self.writer.waiting_change_count,
@@ -67,7 +68,7 @@ class History:
             "deleted": self.writer.deleted_point_count,
             "failures": self.writer.failure_count + self.tracker.failure_count,
             "size": self.file.size_bytes,
-            "trouble": self.damage or self.writer.describe_problem() or self.tracker.error or skipping,
+            "trouble": failure or skipping or self.file.loss_report.describe_problem(),
         }
 
     def close(self) -> None:

@@ -86,7 +86,8 @@ def test_history_agrees_with_the_dataset_after_an_update_over_the_limit(start, t
     assert [row[::2] for row in parse_rows(get_history(broker, "values", last=1))] == [(key, "") for key in "abc"]
     assert ("Triplewire-Missing" in get_history(broker, "values").headers) == is_replayed
     health = read_health(broker)
-    assert (health["status"], health["history"]["failures"]) == ("ok", 1)
+    assert health["history"]["failures"] == 1
+    assert list(health["problems"]) == (["history"] if is_replayed else [])
 
 
 @pytest.mark.slow
