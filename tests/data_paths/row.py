@@ -22,6 +22,11 @@ COLUMNS = (
 TIMEOUT_S = 2  # for the settings that decide when a peer counts as silent
 
 
+def format_reading(number, note=""):
+    """Return an update that inserts a number. Its subject is a blank node, so that a repetition shows."""
+    return f'INSERT DATA {{ [] <urn:n> {number} ; <urn:note> "{note}" }}'
+
+
 class CannotOccur(NamedTuple):
     """The content of a cell whose fault does not exist for its row."""
 
@@ -93,8 +98,8 @@ class Row(ABC):
 
     def expect_delivery(self):
         """Wait until the expected numbers have arrived, and check that each did so once, and no other."""
-        wait_until(lambda: set(self.read()) >= set(self.expected), message=self._describe)
-        assert sorted(self.read()) == self.expected, self._describe()
+        wait_until(lambda: set(self.read()) >= set(self.expected), message=self.describe)
+        assert sorted(self.read()) == self.expected, self.describe()
 
     def expect_problem(self, *causes, part=None):
         """Wait until `/health` reports the part, with a reason that has each of `causes`."""
@@ -103,10 +108,10 @@ class Row(ABC):
             problem = self.read_health()["problems"].get(part or self.part)
             return problem is not None and all(cause in problem["reason"] for cause in causes)
 
-        wait_until(is_reported, message=lambda: f"no problem with {causes}; {self._describe()}")
+        wait_until(is_reported, message=lambda: f"no problem with {causes}; {self.describe()}")
 
     def expect_health(self):
-        wait_until(lambda: self.read_health()["status"] == "ok", message=self._describe)
+        wait_until(lambda: self.read_health()["status"] == "ok", message=self.describe)
 
     def expect_recovery(self):
         """Check that further numbers arrive after all earlier ones, and that `/health` has no problem."""
@@ -114,7 +119,7 @@ class Row(ABC):
         self.expect_delivery()
         self.expect_health()
 
-    def _describe(self):
+    def describe(self):
         return f"expected {self.expected}, read {self.read()}, problems {self.read_health()['problems']}"
 
     # --- cells --------------------------------------------------------------------------------------------------

@@ -47,7 +47,7 @@ class Site(contextlib.ExitStack):
 
     def start_broker(self, *settings, data="data"):
         """Start a broker with `KEY=VALUE` settings, on the data directory named `data` unless that is None."""
-        arguments = [f"--set={setting}" for setting in settings]
+        arguments = [f"--set={setting}" for setting in ("log.level=WARNING", *settings)]
         if data is not None:
             arguments += ["--data", str(self.folder / data)]
         return self.adopt(RunningBroker.start(*arguments, memory=False))

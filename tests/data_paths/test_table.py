@@ -30,6 +30,8 @@ def list_kinds():
     return [
         *(("input", kind.name) for kind in INPUT_KINDS),
         *(("output", kind.name) for kind in OUTPUT_KINDS),
+        *(("copy", role) for role in ("follower", "replica", "writer")),
+        *(("history", source) for source in ("local", "replicated")),
     ]
 
 
@@ -79,3 +81,7 @@ def outcomes(request, tmp_path_factory):
 @pytest.mark.parametrize(("row", "column"), CELLS)
 def test_cell(outcomes, row, column):
     outcomes[row, column].result()
+
+
+def test_every_kind_has_a_row():
+    assert {kind for row in ROWS for kind in row.covers} == set(list_kinds())

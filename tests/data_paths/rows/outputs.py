@@ -12,7 +12,7 @@ from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 from data_paths.link import HOST
-from data_paths.row import TIMEOUT_S, CannotOccur, Row
+from data_paths.row import TIMEOUT_S, CannotOccur, Row, format_reading
 from triplewire.broker.wire.subscribe import decode_broker_message
 
 MAX_MESSAGE_BYTES = 5000  # of each receiver
@@ -34,7 +34,7 @@ class Output(Row):
 
     def send(self, numbers, note=""):
         for number in numbers:
-            update(self.broker, f'INSERT DATA {{ [] <urn:n> {number} ; <urn:note> "{note}" }}')
+            update(self.broker, format_reading(number, note))
 
     def read(self):
         deltas = [decode_broker_message(body).delta for body in self.list_bodies()]
