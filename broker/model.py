@@ -68,6 +68,13 @@ class Query:
     original_sparql: str = field(default="", compare=False, repr=False)
 
 
+class NamedCall(NamedTuple):
+    """A request to run an update of the broker's settings. `values` is the text of a JSON object."""
+
+    name: str
+    values: str
+
+
 @dataclass(slots=True, unsafe_hash=True)
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
@@ -77,6 +84,10 @@ class Update:
     `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load. With
     `must_change`, the embedded store refuses an update that changes nothing, and so does not use up its key. The update
     of an input also lists its `elements`.
+
+    An `is_trusted` update has its text from the settings. It may read and change every graph, but its sender learns
+    only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
+    text, but a `call`.
     """
 
     sparql: Final[str]
@@ -89,6 +100,13 @@ class Update:
     is_bulk: Final[bool] = False
     must_change: Final[bool] = False
     elements: Final[Elements | None] = field(default=None, compare=False, repr=False)
+    is_trusted: Final[bool] = False
+    call: Final[NamedCall | None] = None
+
+    @property
+    def planning_rights(self) -> Rights:
+        """The rights with which the update's operations are carried out."""
+        return ALL_RIGHTS if self.is_trusted else self.rights
 
 
 class Elements(NamedTuple):

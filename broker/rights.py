@@ -24,6 +24,7 @@ NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 # Keeps a host application's users apart from OAuth clients, which cannot register a name with this character.
 GRANTED_USER_PREFIX = "user\N{NO-BREAK SPACE}"
+OWNER_CLIENT_ID = "the\N{NO-BREAK SPACE}owner"  # of the key in `owner.json`; no client can register this name either
 
 
 class Scope(Enum):
@@ -208,6 +209,11 @@ class Access:
         """Raise `Forbidden` if the token lacks `scope`."""
         if scope not in self.scopes:
             raise Forbidden(f"this client has no scope {scope.value}", code="insufficient_scope")
+
+    def require_any_update(self) -> None:
+        """Raise `Forbidden` if the client may neither send updates nor run any named update."""
+        if self.rights.runnable_updates == frozenset():
+            self.require_scope(Scope.UPDATE)
 
 
 # The access of every client when authentication is off.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from enum import Enum
@@ -243,6 +244,8 @@ def validate_iri(reference: str) -> str:
     if forbidden:
         raise ValueError(f"{reference!r} is not an IRI: it has {forbidden.group()!r}; write it percent-encoded")
     reference.encode()
+    with suppress(ValueError):
+        return NamedNode(reference).value
     try:
         # A dummy query, because the reference may be relative and only the parser resolves relative IRIs.
         _EMPTY_STORE.query(f"ASK {{ FILTER(<{reference}> = 1) }}", base_iri=_DUMMY_BASE_IRI)

@@ -23,6 +23,7 @@ from .file_names import find_named_files
 from .history import HistoryConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
 from .map_background import MapConfig
+from .named_updates import NamedUpdateConfig
 from .overlay import RelayConfig, TrackerConfig
 from .problems import ProblemCollector, remove_invalid_sections
 from .schema import build_section
@@ -65,6 +66,7 @@ __all__ = [
     "LimitsConfig",
     "LogConfig",
     "MapConfig",
+    "NamedUpdateConfig",
     "OutputConfig",
     "PathsConfig",
     "RelayConfig",

@@ -22,7 +22,7 @@ from .topic_address import TopicAddress
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
 _KAFKA_TOPIC_NAME_PATTERN = re.compile(r"[A-Za-z0-9_.-]{1,200}")
-_HISTORY_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,100}")
+_NAME_IN_URL_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,100}")
 
 
 def check_config(config: Config) -> None:
@@ -40,6 +40,7 @@ def check_config(config: Config) -> None:
         _check_kafka_journal_settings,
         check_streams,
         check_connectors,
+        _check_named_updates,
         _check_automation,
         _check_validation,
         _check_histories,
@@ -69,6 +70,17 @@ def _check_server_urls(config: Config) -> None:
         if url and not url.lower().startswith(("http://", "https://")):  # the URL is not shown: it can have a password
             problems.add(ConfigError(f"{setting} must start with http:// or https://"))
     problems.raise_if_any()
+
+
+def _check_named_updates(config: Config) -> None:
+    for name, section in config.updates.items():
+        if not section.is_enabled:
+            continue
+        path = f"updates.{name}"
+        if not _NAME_IN_URL_PATTERN.fullmatch(name):
+            raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
+        if (section.jsap or section.id) if section.update else (section.types or not section.jsap):
+            raise InvalidSetting(path, "set either update with its types, or jsap with an optional id")
 
 
 def _check_automation(config: Config) -> None:
@@ -110,7 +122,7 @@ def _check_histories(config: Config) -> None:
         if not history.is_enabled:
             continue
         path = f"history.{name}"
-        if not _HISTORY_NAME_PATTERN.fullmatch(name):
+        if not _NAME_IN_URL_PATTERN.fullmatch(name):
             raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
         if name.lower() in file_names:  # some file systems ignore case
             raise InvalidSetting(path, "the name differs from another history's only in case")

@@ -10,6 +10,7 @@ from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .file_names import FileName, SecretFileName
 from .history import HistoryConfig
 from .map_background import MapConfig
+from .named_updates import NamedUpdateConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, Port, PositiveInt, UrlPath, between, one_of
 from .validation import ValidationConfig
@@ -378,6 +379,7 @@ class Config:
     connectors: ConnectorsConfig = field(default_factory=ConnectorsConfig)
     outputs: dict[str, OutputConfig] = field(default_factory=lambda: {"changes": OutputConfig()})
     inputs: dict[str, InputConfig] = field(default_factory=lambda: {"updates": InputConfig()})
+    updates: dict[str, NamedUpdateConfig] = field(default_factory=lambda: {"move": NamedUpdateConfig()})
     inference: InferenceConfig = field(default_factory=InferenceConfig)
     validation: ValidationConfig = field(default_factory=ValidationConfig)
     triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})

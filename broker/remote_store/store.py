@@ -240,7 +240,7 @@ class EndpointStore:
         Raises:
             RequestError, EndpointError: The update failed.
         """
-        _require_unrestricted_rights(update.rights)
+        _require_unrestricted_rights(update.planning_rights)
         check_update_limits(update.sparql, self._limits)
         dataset_parameters = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
         dataset_parameters += [

@@ -49,6 +49,9 @@ def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
     head = encode_rights(write.rights)
     if isinstance(write, Update):
         head |= {"using": write.using_graphs, "using_named": write.using_named_graphs}
+        if write.is_trusted:
+            # The nesting makes an earlier version refuse the update, instead of hiding graphs from its conditions.
+            head = {"trusted": head}
         text = write.sparql
     else:
         target = {"method": write.operation.value, "graph": write.graph, "dataset": write.is_whole_dataset}
@@ -63,6 +66,9 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
     line, _, text = body.partition("\n")
     try:
         head = json.loads(line)
+        is_trusted = "trusted" in head
+        if is_trusted:
+            head = head["trusted"]
         rights = decode_rights(head)
         precondition = None
         if "if" in head:
@@ -71,7 +77,7 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
         if "method" in head:
             operation = GraphStoreOperation(head["method"])
             return GraphStoreWrite(operation, head["graph"], text, rights, head["dataset"], precondition=precondition)
-        return Update(text, tuple(head["using"]), tuple(head["using_named"]), rights)
+        return Update(text, tuple(head["using"]), tuple(head["using_named"]), rights, is_trusted=is_trusted)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise MalformedRequest(f"the body is not a forwarded write: {error!r:.200}") from error
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
-from triplewire.broker.rights import NO_RIGHTS, Access, Scope, hash_token, qualify_client_id
+from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, Access, Scope, hash_token, qualify_client_id
 
 from .anonymous import BEARER_CHALLENGE, AnonymousAccess, format_anonymous_client_id
 from .authority import RevocationList
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("triplewire.broker.security")
 
-_OWNER_ACCESS = Access("the\N{NO-BREAK SPACE}owner")  # no client can register a name with this space
+_OWNER_ACCESS = Access(OWNER_CLIENT_ID)
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,17 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
     return operation
 
 
+def silence_hidden_graphs(operation: Operation, rights: Rights) -> Operation:
+    """Return an operation of a trusted update so that it does not reveal whether an unreadable graph exists."""
+    match operation:
+        case CreateOperation(graph=graph):
+            refuse_derived_graphs([graph])
+            return replace(operation, silent=operation.silent or not rights.may_read(graph.value))
+        case ClearOperation(target_graph=NamedNode(value=name)) | GraphTransferOperation(source=NamedNode(value=name)):
+            return replace(operation, silent=operation.silent or not rights.may_read(name))
+    return operation
+
+
 def check_graph_permission(graph: GraphRef, is_permitted: Callable[[str], bool], action: str) -> None:
     """Raise `Forbidden` unless `is_permitted` accepts the graph. `action` is a participle for the message."""
     name = graph_name_for_rights(graph)

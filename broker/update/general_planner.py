@@ -21,7 +21,7 @@ from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
 
-from .authorization import authorize_operation
+from .authorization import authorize_operation, silence_hidden_graphs
 from .effects import Effect
 from .operations import (
     InsertOrDeleteDataOperation,
@@ -118,9 +118,9 @@ class GeneralUpdatePlanner:
         is_inline = evaluator is not None and evaluator.is_on_event_loop
         if is_inline and not all(isinstance(operation, InsertOrDeleteDataOperation) for operation in operations):
             raise CannotRunInline  # the other operations may scan or load a whole graph
+        authorize = silence_hidden_graphs if update.is_trusted else authorize_operation
         authorized = [
-            authorize_operation(apply_using_graph_parameters(operation, update), update.rights)
-            for operation in operations
+            authorize(apply_using_graph_parameters(operation, update), update.rights) for operation in operations
         ]
         resolved = [self._convert_load_to_insert_data(operation) for operation in authorized]
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
@@ -139,7 +139,7 @@ class GeneralUpdatePlanner:
             prologue,
             operations=resolved,
             base_iri=self._base_iri,
-            rights=update.rights,
+            rights=update.planning_rights,
             solvers=solvers,
             read_figures=None if figures is None else figures.read,
         )

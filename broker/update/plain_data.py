@@ -79,7 +79,7 @@ class InsertOrDeleteDataPlanner:
             return None
         is_insert, quads = data_block
         validate_update(update.sparql, update, self._limits)
-        staged = PendingQuadChanges(store, update.rights, self._yield_gil)
+        staged = PendingQuadChanges(store, update.planning_rights, self._yield_gil)
         with translate_oxigraph_errors(update.sparql, config.base_iri, config.prefixes, update=True):
             try:
                 (staged.insert if is_insert else staged.delete)(quads)

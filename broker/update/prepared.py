@@ -89,7 +89,7 @@ class PreparedUpdatePlanner:
             operations = (
                 text.operations if type(text) is SplitUpdateText else split_update(text, self._default_prologue)
             )
-            overlay = StoreOverlay(store, update.rights, self._grant_steps(operations), len(operations) > 1)
+            overlay = StoreOverlay(store, update.planning_rights, self._grant_steps(operations), len(operations) > 1)
             if start is not None:
                 overlay.start_with(start)
             for count, (prepared, operation) in enumerate(self._prepare(operations), 1):

@@ -75,7 +75,7 @@ class ShortInsertDataPlanner:
         if not are_quads_canonical(quads):
             quads = canonicalize_quads(quads)
         new_quads = frozenset(filterfalse(store.__contains__, quads))
-        if named_graph_block is None and update.rights is ALL_RIGHTS:
+        if named_graph_block is None and update.planning_rights is ALL_RIGHTS:
             return QuadDelta(new_quads, _NO_QUADS)
         graph = quads[0].graph_name
         if not update.rights.may_append(graph_name_for_rights(graph)):

@@ -3,6 +3,7 @@
 ::
 
     request    {"updates": [{"update":.., "idempotency-key"?, "using-graph-uri"?, "using-named-graph-uri"?}, ...]}
+               a call of a named update has "run" and "values" in place of "update" (`named_updates.py`)
     response   {"outcomes": [the body of the response to each update, ...]}
 
 The broker stops after the first update that fails, so there can be fewer outcomes than updates. This is what makes a
@@ -20,6 +21,7 @@ from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
 from triplewire.broker.model import Update
 
 from .depth import parse_untrusted_json
+from .named_updates import encode_operation
 
 BUNDLE_MEDIA_TYPE = "application/json"
 MAX_BUNDLE_UPDATES = 50
@@ -33,7 +35,7 @@ def encode_bundle(updates: Iterable[Update]) -> bytes:
     """Encode updates with their keys and graphs as the body of a request."""
     entries = [
         {
-            "update": update.sparql,
+            **encode_operation(update),
             "idempotency-key": update.idempotency_key,
             "using-graph-uri": update.using_graphs,
             "using-named-graph-uri": update.using_named_graphs,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from typing import Any, NoReturn
 from xml.parsers import expat
 
@@ -41,8 +42,8 @@ def check_rdf_nesting_depth(data: bytes, format_: RdfFormat, max_depth: int) -> 
         _check_triple_term_depth(data, max_depth)
 
 
-def parse_untrusted_json(text: str) -> Any:
-    """Parse JSON from an untrusted sender, after checking its depth and its number of tokens.
+def parse_untrusted_json(text: str, decode: Callable[[str], Any] = json.loads) -> Any:
+    """Parse JSON from an untrusted sender with `decode`, after checking its depth and its number of tokens.
 
     Without the check, 16 MB of `[],` would take a second and allocate 400 MB of lists.
 
@@ -54,7 +55,7 @@ def parse_untrusted_json(text: str) -> Any:
     open_brackets = text.count("[") + text.count("{")
     if open_brackets > MAX_JSON_DEPTH or open_brackets + text.count(",") + text.count('"') > MAX_JSON_TOKENS:
         _check_json_token_limits(text)  # Most texts skip this scan: counting characters is much cheaper.
-    return json.loads(text)
+    return decode(text)
 
 
 def _check_json_token_limits(text: str) -> None:

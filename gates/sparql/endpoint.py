@@ -61,7 +61,7 @@ class QueryAndUpdateGate:
         form = await request.read_form()
         if "update" in form and "query" in form:
             raise MalformedRequest("the form has both query and update; only one is allowed")
-        if "update" in form:
+        if "update" in form or ("run" in form and "query" not in form):
             await self._update_gate.serve_form_post(form, request, response)
         else:
             await self._query_gate.serve_query(request, response, query_from_parameters(form, request.client_access))

@@ -1,7 +1,7 @@
 """The update operation (SPARQL 1.1 Protocol, 2.2), by form POST and direct POST.
 
 As in SEPA, a successful update gets status 200 and a JSON body. A request can also carry a bundle of updates
-(`broker/wire/bundles.py`).
+(`broker/wire/bundles.py`), or call a named update (`broker/wire/named_updates.py`).
 """
 
 from __future__ import annotations
@@ -10,25 +10,37 @@ import asyncio
 import re
 import time
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeAlias
 
+from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
-from triplewire.broker.model import CoreRequest, QuadDelta, Update, UpdateResult
+from triplewire.broker.errors import (
+    BrokerError,
+    Forbidden,
+    MalformedRequest,
+    MethodNotAllowed,
+    RequestTooLarge,
+    UnsupportedMediaType,
+)
+from triplewire.broker.model import CoreRequest, NamedCall, QuadDelta, Update, UpdateResult
 from triplewire.broker.rights import Access, GraphSet, Scope
 from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_BYTES, decode_bundle, encode_outcomes
+from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES
 from triplewire.broker.wire.results import encode_changed_quad_counts, encode_quad_delta
 from triplewire.gates.http.error_replies import log_and_build_error_reply
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation, PendingHttpResponse
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, JSON_CONTENT_TYPE, HttpResponse, UnencodedHttpReply
+from triplewire.gates.named_updates.errors import raise_without_description
+from triplewire.gates.named_updates.registry import NamedUpdates
 
 from .idempotency import (
     KEY_HEADER,
     RequestIdempotencyKey,
     build_replayed_response_headers,
+    compute_request_fingerprint,
     fingerprint_update,
     parse_idempotency_key,
     read_idempotency_key,
@@ -41,6 +53,8 @@ _MAX_EVENT_LOOP_HASH_CHARS = 256 * 1024
 _MAX_BUNDLE_S = 1.0
 _RECEIPT_PREFERENCE = re.compile(r"(?:^|,)\s*receipt\s*(?:$|[,;])", re.IGNORECASE)
 METHODS = ("POST", "OPTIONS")
+# Clients detect a silent connection with this update, so it needs no more than the right to run any named update.
+_PROBE = "INSERT DATA {}"
 # `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
 _SUCCESS_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
 _REPEATED_REQUEST_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
@@ -61,12 +75,21 @@ class _ResponseOptions(NamedTuple):
     receipt_position: str | None
 
 
+# Takes an update or a call, the sender's access, and whether the update may be queued for the core thread.
+FastPathApplier: TypeAlias = Callable[
+    [Update | NamedCall, Access, bool], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
+]
+
+
 class UpdateGate:
     """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`)."""
 
-    def __init__(self, write_executor: WriteExecutor, position: str = "") -> None:
+    def __init__(
+        self, write_executor: WriteExecutor, position: str = "", named_updates: NamedUpdates | None = None
+    ) -> None:
         self._write_executor = write_executor
         self._position = position
+        self._named_updates = named_updates or NamedUpdates(Config())
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update, and respond when all affected subscriptions have been evaluated.
@@ -74,72 +97,90 @@ class UpdateGate:
         Raises:
             BrokerError: The update was rejected, or was applied but could not be made durable.
         """
+        request.client_access.require_any_update()  # before the body is read
         if request.method == "POST" and request.media_type == BUNDLE_MEDIA_TYPE:
             await self._serve_bundle(request, response)
+        elif request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
+            await self.serve_form_post(await request.read_form(), request, response)
         else:
-            await self._serve_update(await read_update(request), request, response)
+            await self.serve_update(await read_update(request), request, response)
 
     async def serve_form_post(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the update in a form that has already been read, and respond like `serve`."""
-        await self._serve_update(update_from_form(form, request.client_access), request, response)
+        await self.serve_update(_read_form(form, request.client_access), request, response)
+
+    async def serve_update(self, write: Update | NamedCall, request: HttpRequest, response: HttpResponse) -> None:
+        """Apply an update or a call that has already been read, and respond like `serve`."""
+        await response.send(*await self._apply_update(write, read_idempotency_key(request), request))
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
-        """Return an operation that applies updates without ASGI, or None if the request needs `serve`.
-
-        Updates need `serve` if they have low priority or are forwarded to another broker.
-        """
-        scheduler = self._write_executor
-        if request.method != "POST" or request.is_low_priority or not isinstance(scheduler, Scheduler):
-            return None
+        """Return an operation that applies updates without ASGI, or None if the request needs `serve`."""
         if request.media_type not in {SPARQL_UPDATE, FORM_MEDIA_TYPE}:
             return None
+        apply = self.create_fast_path_applier(request)
+        if apply is None:
+            return None
         is_form = request.media_type == FORM_MEDIA_TYPE
-        key = read_idempotency_key(request)
-        options = self._read_response_options(request)
         using_graphs, using_named_graphs = _get_using_graphs(request.url_parameters())
 
         def execute(
             body: bytes, access: Access, may_queue: bool
         ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             if is_form:
-                update = update_from_form(request.parse_form(body), access)
-            else:
-                update = Update(
-                    request.decode_body(body).removeprefix(BOM),
-                    using_graphs,
-                    using_named_graphs,
-                    access.rights,
-                )
+                access.require_any_update()
+                return apply(_read_form(request.parse_form(body), access), access, may_queue)
+            sparql = request.decode_body(body).removeprefix(BOM)
+            return apply(Update(sparql, using_graphs, using_named_graphs, access.rights), access, may_queue)
+
+        return FastPathOperation(None if is_form else Scope.UPDATE, execute)
+
+    def create_fast_path_applier(self, request: HttpRequest) -> FastPathApplier | None:
+        """Return a function that does the work of `serve_update` for requests with this head, or else None.
+
+        Updates need `serve_update` if they have low priority or are forwarded to another broker.
+        """
+        scheduler = self._write_executor
+        if request.method != "POST" or request.is_low_priority or not isinstance(scheduler, Scheduler):
+            return None
+        key = read_idempotency_key(request)
+        options = self._read_response_options(request)
+
+        def apply(
+            write: Update | NamedCall, access: Access, may_queue: bool
+        ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
+            update = self._authorize(write, access)
             if key is not None:
-                update = key.attach_to_write_request(update, access, fingerprint_update(update))
+                update = key.attach_to_write_request(update, access, _fingerprint(write))
             started_at = time.perf_counter()
-            updated = scheduler.try_update_inline(update)
+            try:
+                updated = scheduler.try_update_inline(update)
+            except BrokerError as error:
+                raise_without_description(error, update)
+                raise
             if updated is not None:
                 return _build_response(updated, access.rights.readable_graphs, options, started_at)
             if not may_queue:
                 return None
             outcome = scheduler.enqueue_update(update)
-            return PendingHttpResponse(
-                outcome,
-                lambda: _build_response(outcome.result(), access.rights.readable_graphs, options, started_at),
-            )
 
-        return FastPathOperation(Scope.UPDATE, execute)
+            def get_response() -> UnencodedHttpReply:
+                if isinstance(error := outcome.exception(), BrokerError):
+                    raise_without_description(error, update)
+                return _build_response(outcome.result(), access.rights.readable_graphs, options, started_at)
 
-    async def _serve_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
-        request.client_access.require_scope(Scope.UPDATE)
-        await response.send(*await self._apply_update(update, read_idempotency_key(request), request))
+            return PendingHttpResponse(outcome, get_response)
+
+        return apply
 
     async def _serve_bundle(self, request: HttpRequest, response: HttpResponse) -> None:
-        request.client_access.require_scope(Scope.UPDATE)
-        updates = await _read_bundle(request)
+        writes = await _read_bundle(request)
         deadline = time.monotonic() + _MAX_BUNDLE_S
         outcomes: list[bytes] = []
-        for update, key in updates:
+        for write, key in writes:
             try:
                 if outcomes and request.quotas is not None:  # the router has counted the first update
                     request.quotas.count_request(request.client_access.client_id, request.client_address)
-                outcomes.append((await self._apply_update(update, key, request)).body)
+                outcomes.append((await self._apply_update(write, key, request)).body)
             except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
                 sender = request.client_access.client_id or request.client_address
                 outcomes.append(log_and_build_error_reply(error, request, sender).body)
@@ -150,18 +191,35 @@ class UpdateGate:
         await response.send(200, JSON_CONTENT_TYPE, encode_outcomes(outcomes))
 
     async def _apply_update(
-        self, update: Update, key: RequestIdempotencyKey | None, request: HttpRequest
+        self, write: Update | NamedCall, key: RequestIdempotencyKey | None, request: HttpRequest
     ) -> UnencodedHttpReply:
+        update = self._authorize(write, request.client_access)
         options = self._read_response_options(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
-                fingerprint = await asyncio.to_thread(fingerprint_update, update)
+                fingerprint = await asyncio.to_thread(_fingerprint, write)
             else:
-                fingerprint = fingerprint_update(update)
+                fingerprint = _fingerprint(write)
             update = key.attach_to_write_request(update, request.client_access, fingerprint)
         started_at = time.perf_counter()
-        updated = await self._write_executor.submit(update, bulk=request.is_low_priority)
+        try:
+            # The right to run an update is no right to start a load, for which retention waits.
+            updated = await self._write_executor.submit(update, bulk=request.is_low_priority and not update.is_trusted)
+        except BrokerError as error:
+            raise_without_description(error, update)
+            raise
         return _build_response(updated, request.client_access.rights.readable_graphs, options, started_at)
+
+    def _authorize(self, write: Update | NamedCall, access: Access) -> Update:
+        """Return the update to apply, with the rights that it has. Raise `RequestError` if the client may send none."""
+        if isinstance(write, NamedCall):
+            return self._named_updates.bind(write.name, write.values, access)
+        if Scope.UPDATE not in access.scopes:
+            access.require_any_update()
+            if write.sparql != _PROBE:
+                # With the code for a missing scope, a client would hold back its named updates too.
+                raise Forbidden("this client may only run named updates, because it has no scope update")
+        return write
 
     def _read_response_options(self, request: HttpRequest) -> _ResponseOptions:
         preferences = request.header("prefer")
@@ -169,6 +227,11 @@ class UpdateGate:
             preferences is not None and _RECEIPT_PREFERENCE.search(preferences)
         )
         return _ResponseOptions(_choose_changed_quads_encoder(request), self._position if wants_receipt else None)
+
+
+def _fingerprint(write: Update | NamedCall) -> str:
+    # A retry of a call is the same request, even if a reload has changed the update's text meanwhile.
+    return compute_request_fingerprint(("run", *write)) if isinstance(write, NamedCall) else fingerprint_update(write)
 
 
 def _build_response(
@@ -274,7 +337,7 @@ async def read_update(request: HttpRequest) -> Update:
     )
 
 
-async def _read_bundle(request: HttpRequest) -> list[tuple[Update, RequestIdempotencyKey | None]]:
+async def _read_bundle(request: HttpRequest) -> list[tuple[Update | NamedCall, RequestIdempotencyKey | None]]:
     """Read the updates of a bundle, each with its key. Raise `RequestError` if any part of the request is invalid."""
     if read_idempotency_key(request) is not None or any(_get_using_graphs(request.url_parameters())):
         raise MalformedRequest(f"each update of a bundle must have its own {KEY_HEADER} and graphs, not the request")
@@ -283,8 +346,18 @@ async def _read_bundle(request: HttpRequest) -> list[tuple[Update, RequestIdempo
     for form in map(UrlParameters, decode_bundle(request.decode_body(body))):
         key_text = form.get_single("idempotency-key")
         key = None if key_text is None else RequestIdempotencyKey(parse_idempotency_key(key_text))
-        updates.append((update_from_form(form, request.client_access), key))
+        updates.append((_read_form(form, request.client_access), key))
     return updates
+
+
+def _read_form(form: UrlParameters, access: Access) -> Update | NamedCall:
+    name = form.get_single("run")
+    if name is None or "update" in form:
+        return update_from_form(form, access)
+    values = form.get_single("values") or "{}"
+    if len(values) > MAX_VALUES_BYTES:
+        raise RequestTooLarge(f"the values of a named update can have at most {MAX_VALUES_BYTES} bytes")
+    return NamedCall(name, values)
 
 
 def update_from_form(form: UrlParameters, access: Access) -> Update:

@@ -2,13 +2,18 @@
 
 The first property compares two brokers ("worlds"). They agree in the graphs that the client may read, and differ in
 the others, which also receive different updates. Every response and notification must be the same in both.
+
+The client also runs named updates. Their texts copy nothing out of a fixed graph, which would be the operator's choice.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections import Counter
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from hypothesis import HealthCheck, assume, given, settings
@@ -27,7 +32,7 @@ from support.sparql_strategies import (
 )
 from support.stores import embedded
 
-from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.config import Config, LimitsConfig, NamedUpdateConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
@@ -41,7 +46,9 @@ from triplewire.broker.model import (
     SubscribeRequest,
     Update,
 )
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_name_for_rights
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Access, Rights, Scope, graph_name_for_rights
+from triplewire.gates.named_updates.definition import NamedUpdate
+from triplewire.gates.named_updates.registry import NamedUpdates
 from triplewire.spu.analysis.analysis import analyze_query
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(600)))
@@ -107,12 +114,59 @@ elsewhere = st.builds(
     "{} {{ {} }}".format, st.sampled_from(["INSERT DATA", "INSERT DATA", "DELETE DATA"]), triples_data
 )
 given_graphs = st.sampled_from([((), ()), ((), ()), ((), ()), ((EX_GRAPHS[0],), ()), ((EX_GRAPHS[1],), EX_GRAPHS)])
+# Named updates that change fixed graphs, hidden or not. What they write to one graph depends on no other fixed graph.
+FIXED_GRAPH_TEXTS = (
+    "INSERT DATA { ?s :p ?o GRAPH :g { ?s :p ?o } GRAPH :h { ?s :q ?o } }",
+    "DELETE WHERE { GRAPH :g { ?s ?p ?o } }",
+    "DELETE { ?s :p ?old } INSERT { ?s :p ?o } WHERE { OPTIONAL { ?s :p ?old } }",
+    "INSERT DATA { ?s :q 7 } ; WITH :h DELETE { ?x :p ?y } INSERT { ?s :p ?o } WHERE { ?x :p ?y }",
+    "CREATE GRAPH :g ; INSERT DATA { ?s :p ?o }",
+    "DROP GRAPH :h ; INSERT DATA { ?s :p ?o }",
+)
+# Those whose values choose the graphs to read, and those whose values choose the graphs to change.
+CHOSEN_SOURCE_TEXTS = (
+    "INSERT { :copy ?p ?x } WHERE { GRAPH ?from { ?y ?p ?x } }",
+    "INSERT { :copy ?p ?x } USING ?from WHERE { ?y ?p ?x }",
+    "INSERT { :copy :p 1 } WHERE { FILTER EXISTS { GRAPH ?from { ?s ?p ?x } } }",
+    "WITH ?from INSERT { GRAPH :g { :copy ?p ?x } } WHERE { ?y ?p ?x }",
+    "ADD ?from TO DEFAULT",
+)
+CHOSEN_TARGET_TEXTS = (
+    "INSERT DATA { GRAPH ?to { ?s :p ?o } }",
+    "DELETE WHERE { GRAPH ?to { ?s ?p ?x } }",
+    "WITH ?to DELETE { ?s ?p ?x } INSERT { ?s :p ?o } WHERE { ?s ?p ?x }",
+    "CLEAR GRAPH ?to",
+    "CREATE GRAPH ?to",
+    "COPY ?from TO ?to",
+    "MOVE ?from TO ?to",
+)
+VALUE_TYPES = {"s": "iri", "o": "xsd:integer", "from": "iri", "to": "iri"}
+all_values = st.fixed_dictionaries(
+    {
+        "s": st.sampled_from([":a", ":b", ":x", "UNDEF"]),
+        "o": st.integers(0, 2),
+        "from": st.sampled_from([*EX_GRAPHS, ":g"]),
+        "to": st.sampled_from([*EX_GRAPHS, ":h"]),
+    }
+)
+calls = st.tuples(st.sampled_from(FIXED_GRAPH_TEXTS + CHOSEN_SOURCE_TEXTS + CHOSEN_TARGET_TEXTS), all_values)
+
+
+def _bind_call(text, values, may, scopes=frozenset()):
+    """Return the update for a call by a client that has the right `run`, besides `may`."""
+    types = {name: type_ for name, type_ in VALUE_TYPES.items() if re.search(rf"\?{name}\b", text)}
+    registry = NamedUpdates(Config())
+    registry.by_name = {"u": NamedUpdate("u", NamedUpdateConfig(update=PROLOGUE + text, types=types), Config())}
+    access = Access("caller", scopes, replace(may, runnable_updates=frozenset({"u"})))
+    return registry.bind("u", json.dumps({name: values[name] for name in types}), access)
 
 
 @st.composite
 def actions(draw):
     """Draw the next step: the client queries, updates or subscribes, or another client updates a hidden graph."""
     kind = draw(st.sampled_from(["ask", "update", "update", "peek", "peek", "graph", "hold", "others", "others"]))
+    if kind == "update" and draw(st.booleans()):
+        return "call", draw(calls), None
     if kind == "ask":
         return kind, draw(asked), draw(given_graphs)
     if kind == "hold":
@@ -214,6 +268,11 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(may
         if kind in {"ask", "hold"}:
             query = Query(what, *graphs, readable_graphs=may.readable_graphs)
             request = SubscribeRequest(query, 1) if kind == "hold" else query
+        elif kind == "call":
+            try:
+                request = _bind_call(*what, may)
+            except BrokerError:  # before any data is read
+                continue
         elif kind == "graph":
             request = GraphStoreWrite(what.operation, what.graph, what.triples, may)
         else:
@@ -291,6 +350,26 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
         there = set(world.store.dataset.store.named_graphs())
         assert all(may.may_append(graph_name_for_rights(graph)) for graph in there - graphs)
         assert all(may.may_write(graph_name_for_rights(graph)) for graph in graphs - there)
+
+
+@RELAXED
+@given(
+    rights,
+    st.lists(data_blocks(), max_size=6),
+    st.sampled_from(CHOSEN_TARGET_TEXTS),
+    all_values,
+    st.sets(st.just(Scope.UPDATE)).map(frozenset),
+)
+def test_values_of_named_update_never_choose_graph_without_the_right(may, data, text, values, scopes):
+    world = World(union=False)
+    for block in data:
+        world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
+    before = world.quads()
+    with suppress(BrokerError):
+        world.handle(_bind_call(text, values, may, scopes))
+    for name, triples in world.quads().items():
+        assert may.may_append(name) or triples <= before[name]
+        assert may.may_write(name) or before[name] <= triples
 
 
 @RELAXED

@@ -63,6 +63,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     # Checks an update before any message arrives, and passes terms to prepared updates
     "gates.connectors.conversion": ("broker.update", "gates.connectors.message", "jsap"),
     "gates.connectors.inputs": ("broker.engine.series", "broker.update.combined", "gates"),
+    "gates.named_updates": ("broker.security", "broker.update", "gates.connectors.conversion", "jsap"),
     "gates.history": ("broker.engine", "broker.history", "gates"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (

@@ -154,20 +154,11 @@ def _check_output(
 
 
 def _load_input(config: Config, digests: SectionDigests, name: str, input_: InputConfig) -> MessageToUpdateConverter:
+    from triplewire.gates.connectors.conversion.configured_update import load_configured_update
     from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 
     path = f"inputs.{name}"
-    contents = _describe_jsap_update(path, input_, config) if input_.jsap else None
+    contents = load_configured_update(path, input_, config).describe() if input_.jsap else None
     converter = MessageToUpdateConverter(path, input_, config)
     digests.add(path, input_, contents, sparql=[input_.update, *input_.types.values(), str(contents)])
     return converter
-
-
-def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> list[object]:
-    """Return all that an input takes from its JSAP file, as a value for JSON."""
-    from triplewire.gates.connectors.conversion.configured_update import load_configured_update
-
-    profile, update_id = load_configured_update(path, input_, config)
-    entry = profile.updates[update_id]
-    variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
-    return [entry.sparql, variables, dict(profile.namespaces), entry.graphs.update_dataset(profile.graphs)]

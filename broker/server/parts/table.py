@@ -10,6 +10,7 @@ from .automation import AutomationPart
 from .connectors import ConnectorsPart
 from .derivers import DeriversPart
 from .histories import HistoriesPart
+from .named_updates import NamedUpdatesPart
 from .part import Part
 from .prefixes import PrefixesPart
 
@@ -20,6 +21,7 @@ PARTS: tuple[type[Part[Any]], ...] = (
     HistoriesPart,  # before any write, so that the new queries record it
     DeriversPart,  # its write cannot be undone
     AutomationPart,  # its triggers run on the new derived graphs
+    NamedUpdatesPart,
     ConnectorsPart,  # last, so that inputs pause only after the others' slow work
 )
 

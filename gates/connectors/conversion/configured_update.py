@@ -1,8 +1,9 @@
-"""The update of an input, from its setting `update` or from a JSAP file, checked before the first message arrives."""
+"""The update of an input or a named update, from the setting `update` or a JSAP file, checked before its first use."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import astuple
 from typing import NamedTuple
 
 from pyoxigraph import Literal, NamedNode
@@ -32,9 +33,20 @@ class ConfiguredUpdate(NamedTuple):
     profile: Profile
     id: str
 
+    def describe(self) -> list[object]:
+        """Return all that the update takes from its profile, as a value for JSON."""
+        profile = self.profile
+        entry = profile.updates[self.id]
+        variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
+        return [entry.sparql, variables, dict(profile.namespaces), entry.graphs.update_dataset(profile.graphs)]
 
-def load_configured_update(path: str, config: InputConfig, broker_config: Config) -> ConfiguredUpdate:
+
+def load_configured_update(
+    path: str, config: InputConfig, broker_config: Config, *, variables_setting: str = "bindings"
+) -> ConfiguredUpdate:
     """Return the update that an input's settings give or name. `path` names the settings section in errors.
+
+    An error about a variable without a value recommends `variables_setting`.
 
     Raises:
         ConfigError: If the update is missing or invalid, or the settings do not fit its variables.
@@ -47,7 +59,7 @@ def load_configured_update(path: str, config: InputConfig, broker_config: Config
     profile = _build_profile(path, config, broker_config.sparql.prefixes)
     try:
         if not broker_config.store.query_endpoint:  # a remote store may have a dialect of its own
-            _check_update(path, profile, broker_config)
+            _check_update(path, profile, broker_config, variables_setting)
     except ProfileError as error:
         raise InvalidSetting(f"{path}.update", error.description) from error
     except SparqlSyntaxError as error:
@@ -140,7 +152,7 @@ def _declare_forced_binding(type_name: str, namespaces: Mapping[str, str]) -> di
     return {"datatype": f"<{datatype}>"}
 
 
-def _check_update(path: str, profile: Profile, config: Config) -> None:
+def _check_update(path: str, profile: Profile, config: Config, variables_setting: str) -> None:
     """Check the update with examples for its values, and refuse what would silently leave triples out.
 
     SPARQL omits a triple of a template that has an unbound variable, or a literal where only an IRI can stand (SPARQL
@@ -161,7 +173,7 @@ def _check_update(path: str, profile: Profile, config: Config) -> None:
     keywords = {keyword for keyword in ("DATA", "WHERE") if any(token.is_keyword(keyword) for token in scan.tokens)}
     if scan.variable_uses and keywords == {"DATA"}:  # the parser would say that DATA cannot have variables
         name = scan.variable_uses[0].name
-        raise InvalidSetting(f"{path}.update", f"?{name} gets no value; add it to {path}.bindings")
+        raise InvalidSetting(f"{path}.update", f"?{name} gets no value; add it to {path}.{variables_setting}")
     validate_update(example.sparql, example, config.limits)
     check_syntax(example.sparql, Prologue.get_cached(base_iri, prefixes), update=True)
     for operation in parse_operations(example.sparql, prefixes, base_iri):
@@ -170,7 +182,7 @@ def _check_update(path: str, profile: Profile, config: Config) -> None:
                 templates = [operation.quad_template]
             case ModifyOperation():
                 templates = operation.templates
-                _check_variables_are_bound(path, operation)
+                _check_variables_are_bound(path, operation, variables_setting)
             case _:
                 continue
         iri_terms = {term for template in templates for s, p, _, graph in template.quads for term in (s, p, graph)}
@@ -183,10 +195,11 @@ def _check_update(path: str, profile: Profile, config: Config) -> None:
     check_syntax(example.sparql, Prologue.get_cached(base_iri, prefixes), update=True)
 
 
-def _check_variables_are_bound(path: str, operation: ModifyOperation) -> None:
+def _check_variables_are_bound(path: str, operation: ModifyOperation, variables_setting: str) -> None:
     bound = scan_variables(operation.where_text).variable_names()
     for name in operation.template_variables:
         if name not in bound:
             raise InvalidSetting(
-                f"{path}.update", f"?{name} gets no value; add it to {path}.bindings, or bind it in the WHERE clause"
+                f"{path}.update",
+                f"?{name} gets no value; add it to {path}.{variables_setting}, or bind it in the WHERE clause",
             )

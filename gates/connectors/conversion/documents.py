@@ -68,13 +68,14 @@ def _check_value_count(body: bytes, config: InputConfig) -> None:
 
 def _parse_json(body: bytes) -> tuple[Any, str]:
     try:
-        document = json.loads(body, parse_float=_parse_decimal)
+        document = json.loads(body, parse_float=parse_decimal)
     except (ValueError, RecursionError) as error:
         return None, f" (the message is not JSON: {error})"
     return document, "" if isinstance(document, dict | list) else " (the message is JSON, but not an object)"
 
 
-def _parse_decimal(text: str) -> Decimal:
+def parse_decimal(text: str) -> Decimal:
+    """Convert a JSON number without rounding it. Raise ValueError if its exponent is absurd."""
     try:
         number = Decimal(text)
     except ArithmeticError:

@@ -11,20 +11,20 @@ from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
-from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError, RequestError, RequestTooLarge
+from triplewire.broker.errors import ConfigError, MalformedRequest, RequestError, RequestTooLarge
 from triplewire.broker.model import ElementOutcome, Update
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.connectors.message import InputMessage
 
 from . import senml
+from .binder import UpdateBinder
 from .configured_update import load_configured_update
 from .conversion_digest import digest_conversion
 from .documents import check_size, parse_pages
 from .elements import ConvertedMessage, Element
 from .excerpts import build_excerpt
 from .paths import MessagePathContext, compile_json_elements_path
-from .prepared_template import PreparedTemplate
 from .reading_checks import check_readings
 from .repeated_hour import resolve_repeated_hour
 from .snapshot import load_before_update
@@ -56,9 +56,7 @@ class MessageToUpdateConverter:
         self._config = config
         self.digest = digest_conversion(config, self._profile, self._update_id, (broker_config or Config()).sparql)
         self._update_variables = self._profile.updates[self._update_id].forced_bindings
-        self._prepared_template: PreparedTemplate | None = None
-        with suppress(ValueError):
-            self._prepared_template = PreparedTemplate(self._profile, self._update_id)
+        self._binder = UpdateBinder(self._profile, self._update_id)
         self._before = None
         if config.before:
             namespaces = self._profile.namespaces
@@ -124,14 +122,7 @@ class MessageToUpdateConverter:
 
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
-        if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
-            return Update(text, must_change=self._config.must_change)
-        try:
-            update = self._profile.update(self._update_id, values)
-        except ProfileError as error:
-            variable = error.path.partition(".forcedBindings.")[2]
-            prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
-            raise ValueError(prefix + error.description) from error
+        update = self._binder.bind(values)
         return replace(update, must_change=True) if self._config.must_change else update
 
     def _list_elements(self, message: InputMessage, pages: Sequence[Any]) -> list[MessagePathContext]:

@@ -1,0 +1,21 @@
+"""The settings of named updates. Their texts are checked where they are read."""
+
+from dataclasses import dataclass, field
+
+from .file_names import FileName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedUpdateConfig:
+    """Settings of an update that clients run by its name, with a value for each variable in `types`."""
+
+    update: str = ""
+    types: dict[str, str] = field(default_factory=dict)
+    caller: str = ""
+    jsap: FileName = ""
+    id: str = ""
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether any of the section's settings is given."""
+        return bool(self.update or self.types or self.caller or self.jsap or self.id)

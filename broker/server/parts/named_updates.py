@@ -1,0 +1,59 @@
+"""The part for `[updates.NAME]`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, TypeAlias
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.lifecycle import Change
+from triplewire.gates.named_updates.registry import NamedUpdates
+
+from .part import Part, PartContext, Transition
+from .section_digests import SectionDigests
+
+if TYPE_CHECKING:
+    from triplewire.gates.named_updates.definition import NamedUpdate
+
+_UpdatesByName: TypeAlias = Mapping[str, "NamedUpdate"]
+
+
+class NamedUpdatesPart(Part[_UpdatesByName]):
+    """The updates that clients run by name. The gate for updates serves them, from `named_updates`."""
+
+    config_fields = ("updates",)
+
+    def __init__(self, context: PartContext) -> None:
+        super().__init__(context)
+        self.named_updates = NamedUpdates(context.config)
+
+    @staticmethod
+    def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> _UpdatesByName:
+        """Parse and check each update."""
+        updates = {}
+        for name, section in config.updates.items():
+            if not section.is_enabled:
+                continue
+            from triplewire.gates.named_updates.definition import NamedUpdate
+
+            with problems.collect():
+                updates[name] = NamedUpdate(name, section, config)
+                contents = updates[name].configured.describe() if section.jsap else None
+                sparql = [section.update, *section.types.values(), str(contents)]
+                digests.add(f"updates.{name}", section, contents, sparql=sparql)
+        return updates
+
+    async def plan(self, sections: _UpdatesByName, _transition: Transition) -> Change | None:
+        """Return the change that replaces all updates. Even an unchanged one gains new prefixes for its values."""
+        return _UpdatesChange(self.named_updates, sections) if sections or self.named_updates.by_name else None
+
+
+class _UpdatesChange(Change):
+    def __init__(self, registry: NamedUpdates, updates: _UpdatesByName) -> None:
+        super().__init__()
+        self._registry = registry
+        self._updates = updates
+
+    def adopt(self) -> None:
+        self._registry.by_name = self._updates

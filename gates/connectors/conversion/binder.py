@@ -1,0 +1,34 @@
+"""Giving the variables of a configured update their values."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from triplewire.broker.errors import ProfileError
+from triplewire.broker.model import Update
+from triplewire.jsap.profile import Profile
+
+from .prepared_template import PreparedTemplate
+
+
+class UpdateBinder:
+    """One update of a profile, to be filled again and again with other values."""
+
+    def __init__(self, profile: Profile, update_id: str) -> None:
+        self._profile = profile
+        self._update_id = update_id
+        self._prepared_template: PreparedTemplate | None = None
+        with suppress(ValueError):
+            self._prepared_template = PreparedTemplate(profile, update_id)
+
+    def bind(self, values: Mapping[str, object]) -> Update:
+        """Build the update from a value or None for each variable. Raise ValueError, which names an invalid one."""
+        if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
+            return Update(text)
+        try:
+            return self._profile.update(self._update_id, values)
+        except ProfileError as error:
+            variable = error.path.partition(".forcedBindings.")[2]
+            prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
+            raise ValueError(prefix + error.description) from error

@@ -1,0 +1,151 @@
+"""One named update: its checked text, and the update that a call makes of it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
+from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
+from triplewire.broker.model import Update
+from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, Scope
+from triplewire.gates.connectors.conversion.binder import UpdateBinder
+from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
+from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
+from triplewire.jsap.terms import ForcedBinding, format_term
+from triplewire.jsap.variable_scan import scan_variables
+
+from .callers import CallerNames
+from .text_checks import check_text
+from .values import ValueType, parse_values
+
+
+class NamedUpdate:
+    """An update of the settings, with the types of its values.
+
+    Attributes:
+        configured: The text, with a forced binding for each value and for the caller.
+
+    Raises:
+        ConfigError: The section is invalid.
+    """
+
+    def __init__(self, name: str, section: NamedUpdateConfig, config: Config) -> None:
+        path = f"updates.{name}"
+        self._name = name
+        self._caller_variable = section.caller.removeprefix("?")
+        self.configured = _load_update(name, section, self._caller_variable, config)
+        profile = self.configured.profile
+        self._bindings = profile.updates[self.configured.id].forced_bindings
+        try:
+            graph_variables = check_text(self.configured, config.sparql)
+            self._types = {
+                variable: ValueType(binding, profile.namespaces)
+                for variable, binding in self._bindings.items()
+                if variable != self._caller_variable
+            }
+        except (ValueError, ProfileError, RequestError, SyntaxError) as error:
+            raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
+        self._read_graph_variables = graph_variables.read - {self._caller_variable}
+        self._written_graph_variables = graph_variables.written - {self._caller_variable}
+        self._binder = UpdateBinder(*self.configured)
+
+    def bind(self, values_text: str, access: Access, callers: CallerNames) -> Update:
+        """Build the update for a call by a client that has the right `run` or the scope `update`.
+
+        Raises:
+            MalformedRequest: A value is missing, unknown or of the wrong type.
+            Forbidden: A value names a graph that the caller may not use, or the caller has no name.
+        """
+        values = self._read_values(parse_values(values_text))
+        if self._caller_variable:
+            values[self._caller_variable] = f"<{self._identify(access, callers)}>"
+        try:
+            update = self._binder.bind(values)
+        except ValueError as error:
+            raise MalformedRequest(f"{error!s:.500}") from error
+        rights = access.rights
+        is_trusted = rights.may_run(self._name)
+        if is_trusted and (self._read_graph_variables or self._written_graph_variables):
+            is_trusted = self._check_chosen_graphs(values, access)
+        if is_trusted:
+            rights = _grant_writing(rights.readable_graphs)
+        return Update(update.sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=is_trusted)
+
+    def _read_values(self, members: Mapping[str, Any]) -> dict[str, object]:
+        for name in members:
+            if name == self._caller_variable:
+                raise MalformedRequest(f"?{name} is the caller, whom the broker fills in; send no value for it")
+            if name not in self._types:
+                hint = format_similar_or_all_names_hint(name[:100], self._types)
+                raise MalformedRequest(f"{self._name} takes no value for {name!r:.100}{hint}")
+        values: dict[str, object] = {}
+        for name, value_type in self._types.items():
+            value = members.get(name)
+            try:
+                values[name] = None if value is None else value_type.narrow(value)  # the binder knows the defaults
+            except ValueError as error:
+                raise MalformedRequest(f"?{name}: {error!s:.500}") from error
+        return values
+
+    def _identify(self, access: Access, callers: CallerNames) -> str:
+        iri = callers.find_iri(access)
+        if iri is None and access.issuer:
+            raise Forbidden(f"{self._name} records its caller; log in at the leader, or set security.issuer here")
+        if iri is None:
+            raise Forbidden(f"{self._name} records its caller, so it needs a login")
+        return iri
+
+    def _check_chosen_graphs(self, values: Mapping[str, object], access: Access) -> bool:
+        """Check the graphs that the values name. Return False if the update must run with the caller's own rights."""
+        rights = access.rights
+        for name in self._read_graph_variables:
+            if not rights.may_read(graph := self._resolve_graph(name, values[name])):
+                raise Forbidden(f"?{name}: this client may not read the graph <{graph:.200}>")
+        may_write_all = True
+        for name in self._written_graph_variables:
+            if not rights.may_write(graph := self._resolve_graph(name, values[name])):
+                if not (rights.may_append(graph) and Scope.UPDATE in access.scopes):
+                    raise Forbidden(f"?{name}: this client may not write the graph <{graph:.200}>")
+                may_write_all = False  # only the planner can tell whether the update just appends
+        return may_write_all
+
+    def _resolve_graph(self, name: str, value: object) -> str:
+        binding = self._bindings[name]
+        text = format_term(binding.value if value is None else value, binding, self.configured.profile.namespaces)
+        try:
+            return NamedNode(text.removeprefix("<").removesuffix(">")).value
+        except ValueError:
+            raise MalformedRequest(f"?{name}: a graph needs an absolute IRI, not {text:.200}") from None
+
+
+@lru_cache(maxsize=256)
+def _grant_writing(readable_graphs: GraphSet) -> Rights:
+    return ALL_RIGHTS if readable_graphs is None else Rights(readable_graphs)
+
+
+def _load_update(name: str, section: NamedUpdateConfig, caller: str, config: Config) -> ConfiguredUpdate:
+    path = f"updates.{name}"
+    if section.update:
+        _check_caller(path, caller, section.update)
+        if caller in section.types:
+            raise InvalidSetting(f"{path}.types", f"?{caller} is the caller, which is always an IRI; remove it here")
+        source = InputConfig(update=section.update, types=section.types | ({caller: "iri"} if caller else {}))
+        return load_configured_update(path, source, config, variables_setting="types")
+    profile, update_id = load_configured_update(path, InputConfig(jsap=section.jsap, id=section.id or name), config)
+    entry = profile.updates[update_id]
+    _check_caller(path, caller, entry.sparql)
+    if caller:
+        entry = replace(entry, forced_bindings={**entry.forced_bindings, caller: ForcedBinding("uri")})
+    return ConfiguredUpdate(replace(profile, updates={update_id: entry}), update_id)
+
+
+def _check_caller(path: str, caller: str, sparql: str) -> None:
+    variables = scan_variables(sparql).variable_names()
+    if caller and caller not in variables:
+        hint = format_similar_or_all_names_hint(caller, variables)
+        raise InvalidSetting(f"{path}.caller", f"the update has no variable {caller!r}{hint}")

@@ -1,0 +1,110 @@
+"""The analysis of a named update's text: where its values name graphs, and what no such text may contain."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.config import SparqlConfig
+from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql.parser import parse_group_pattern
+from triplewire.broker.sparql.texts import parse_named_node
+from triplewire.broker.update.operations import (
+    ClearOperation,
+    CreateOperation,
+    GraphTransferOperation,
+    InsertOrDeleteDataOperation,
+    LoadOperation,
+    ModifyOperation,
+    Operation,
+    parse_operations,
+)
+from triplewire.broker.update.templates import TemplateVariable
+from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate
+from triplewire.jsap.variable_scan import VariableRole, VariableScanResult, scan_variables
+
+_MARKER_PREFIX = f"{placeholders.IRI_NAMESPACE}value:"
+
+
+class GraphVariables(NamedTuple):
+    """The variables whose values name the graphs that an update reads, and those that it changes."""
+
+    read: frozenset[str]
+    written: frozenset[str]
+
+
+def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphVariables:
+    """Check that a call can choose graphs only with values that stand for them directly, and return those variables.
+
+    Raises:
+        ValueError: The text gives a caller another way to choose a graph or an address, or to evade a condition.
+        ProfileError, RequestError, SyntaxError: The text is invalid.
+    """
+    entry = configured.profile.updates[configured.id]
+    scan = scan_variables(entry.sparql)
+    markers: dict[str, object] = {name: NamedNode(_MARKER_PREFIX + name) for name in entry.forced_bindings}
+    for use in scan.variable_uses:
+        if _is_address(scan, use.token_index):
+            raise ValueError(f"?{use.name} is the address of LOAD, SERVICE, BASE or PREFIX, which must be a constant")
+        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in markers:
+            markers[use.name] = Literal("1")
+    example = configured.profile.update(configured.id, markers)
+    read: set[str] = set()
+    written: set[str] = set()
+    for operation in parse_operations(example.sparql, config.prefixes, config.base_iri):
+        if isinstance(operation, ModifyOperation):
+            _check_minus_patterns(operation.where_text)
+        read.update(_select_value_names(_list_read_graphs(operation)))
+        written.update(_select_value_names(_list_written_graphs(operation)))
+    return GraphVariables(frozenset(read), frozenset(written))
+
+
+def _is_address(scan: VariableScanResult, index: int) -> bool:
+    if scan.has_keyword_at(index - 1, "SILENT"):
+        index -= 1
+    return scan.has_keyword_at(index - 1, "LOAD", "SERVICE", "BASE") or scan.has_keyword_at(index - 2, "PREFIX")
+
+
+def _check_minus_patterns(where_text: str) -> None:
+    """Refuse a value inside MINUS, which removes nothing without a shared variable (SPARQL 1.1 Query, 8.3.2)."""
+    for node in tree.walk(parse_group_pattern(where_text).syntax_tree):
+        if isinstance(node, tree.Minus):
+            text = where_text[node.group_pattern.start_offset : node.group_pattern.end_offset]
+            if name := text.partition(_MARKER_PREFIX)[2].partition(">")[0]:
+                raise ValueError(f"?{name} becomes a constant, which MINUS does not compare; use FILTER NOT EXISTS")
+
+
+def _list_read_graphs(operation: Operation) -> Iterator[object]:
+    if isinstance(operation, GraphTransferOperation):
+        yield operation.source
+    elif isinstance(operation, ModifyOperation):
+        yield from (operation.with_graph, *operation.using_graphs, *operation.using_named_graphs)
+        for node in tree.walk(parse_group_pattern(operation.where_text).syntax_tree):
+            if isinstance(node, tree.NamedGraphPattern):
+                name = node.graph_name
+                yield TemplateVariable(name) if isinstance(name, str) else parse_named_node(name.text)
+
+
+def _list_written_graphs(operation: Operation) -> list[object]:
+    match operation:
+        case InsertOrDeleteDataOperation():
+            return [graph for *_, graph in operation.quad_template.quads]
+        case ModifyOperation():
+            return [operation.with_graph, *(graph for template in operation.templates for *_, graph in template.quads)]
+        case ClearOperation() | LoadOperation():
+            return [operation.target_graph]
+        case CreateOperation():
+            return [operation.graph]
+        case GraphTransferOperation():
+            return [operation.target, operation.source] if operation.sparql_keyword == "MOVE" else [operation.target]
+
+
+def _select_value_names(graphs: Iterator[object] | list[object]) -> Iterator[str]:
+    for graph in graphs:
+        # BIND, FILTER or a triple pattern would let a value choose this graph, after the gate has checked the rights.
+        if isinstance(graph, TemplateVariable):
+            raise ValueError(f"?{graph.name} is a graph, so it must be in `types` or be the `caller`")  # noqa: TRY004 - it is the text that is wrong
+        if isinstance(graph, NamedNode) and graph.value.startswith(_MARKER_PREFIX):
+            yield graph.value.removeprefix(_MARKER_PREFIX)

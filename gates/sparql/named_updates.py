@@ -1,0 +1,48 @@
+"""`POST /updates/NAME`, which runs a named update with the values in a JSON object."""
+
+from __future__ import annotations
+
+from triplewire.broker.errors import MethodNotAllowed, UnsupportedMediaType
+from triplewire.broker.model import NamedCall
+from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES, NAMED_UPDATES_URL_PATH
+from triplewire.gates.http.prepared import FastPathOperation
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
+
+from .update import METHODS, UpdateGate
+
+_MEDIA_TYPE = "application/json"
+
+
+class NamedUpdateGate:
+    """The HTTP handler of the paths below /updates, which leaves all but the reading of a call to `update_gate`."""
+
+    def __init__(self, update_gate: UpdateGate) -> None:
+        self._update_gate = update_gate
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Run an update, and respond as for any other update. Raise `BrokerError` if it fails."""
+        request.client_access.require_any_update()
+        if request.method != "POST":
+            raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allowed_methods=METHODS)
+        if request.media_type != _MEDIA_TYPE:
+            media_type = request.media_type or "nothing"
+            raise UnsupportedMediaType(f"the values are posted as {_MEDIA_TYPE}, not as {media_type:.100}")
+        body = await request.read_body((MAX_VALUES_BYTES, "the limit for the values of a named update"))
+        await self._update_gate.serve_update(
+            NamedCall(_read_name(request), request.decode_body(body)), request, response
+        )
+
+    def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
+        """Return an operation that runs the update without ASGI, or None if the request needs `serve`."""
+        apply = self._update_gate.create_fast_path_applier(request)
+        if apply is None or request.media_type != _MEDIA_TYPE:
+            return None
+        name = _read_name(request)
+        return FastPathOperation(
+            None, lambda body, access, may_queue: apply(NamedCall(name, request.decode_body(body)), access, may_queue)
+        )
+
+
+def _read_name(request: HttpRequest) -> str:
+    return request.path.partition(NAMED_UPDATES_URL_PATH)[2].strip("/")
