@@ -27,6 +27,7 @@ class Aggregator(Consumer):
         settings: Timeouts, limits and TLS options.
         authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
         identity: The identity to get tokens for, if `authorization` is not given.
+        by_name: Whether to run the update by its name, as for `Producer`.
         **named: The `alias` and the callbacks, as for `Consumer`.
 
     Raises:
@@ -42,10 +43,13 @@ class Aggregator(Consumer):
         settings: ClientSettings | None = None,
         authorization: Authorization | None = None,
         identity: str | None = None,
+        by_name: bool = False,
         **named: Any,
     ) -> None:
         super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
-        self._update_producer = Producer(self._request_builder.profile, update_id, **self._client_options)
+        self._update_producer = Producer(
+            self._request_builder.profile, update_id, by_name=by_name, **self._client_options
+        )
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""
@@ -69,10 +73,13 @@ class AsyncAggregator(AsyncConsumer):
         settings: ClientSettings | None = None,
         authorization: Authorization | None = None,
         identity: str | None = None,
+        by_name: bool = False,
         **named: Any,
     ) -> None:
         super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
-        self._update_producer = AsyncProducer(self._request_builder.profile, update_id, **self._client_options)
+        self._update_producer = AsyncProducer(
+            self._request_builder.profile, update_id, by_name=by_name, **self._client_options
+        )
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> QuadCounts | None:
         """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""

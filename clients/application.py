@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Generic, TypeAlias, TypedDict, TypeVar
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.model import Query, Update
+from triplewire.broker.model import NamedCall, Query, Update
 from triplewire.clients.auth.credentials import CredentialsFile
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import Method
+from triplewire.jsap.call_values import encode_call_values
 from triplewire.jsap.entries import Entry, read_query_or_update
 from triplewire.jsap.forced_bindings import check_variable_names
 from triplewire.jsap.join_updates import join_update_texts
@@ -67,6 +68,12 @@ class JsapRequestBuilder:
         profile = self._profile_including_update(name, values)
         endpoint = profile.update_endpoint(name)
         return OperationWithEndpoint(profile.update(name, values), endpoint.url, Method(endpoint.method))
+
+    def build_call(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
+        """Return the request to run the broker's update `name` with `values`. Raises `ProfileError`."""
+        key = name if name in self.profile.updates else "INSERT DATA {}"  # any text has the default endpoint
+        url = self._profile_including_update(key, {}).update_endpoint(key).url
+        return OperationWithEndpoint(build_call(name, values), url)
 
     def build_bulk_update(self, name: str, rows: Iterable[VariableValues]) -> OperationWithEndpoint[Update]:
         """Return one request that runs the update `name` once for each row of variable values, in order.
@@ -167,6 +174,11 @@ class JsapRequestBuilder:
         if name in self.profile.updates or not _is_sparql_text(name):
             return self.profile
         return replace(self.profile, updates={name: _create_jsap_entry_for_sparql(name, values)})
+
+
+def build_call(name: str, values: VariableValues) -> Update:
+    """Return what a client sends to run the broker's update `name`. Raise `ProfileError` for an invalid value."""
+    return Update("", call=NamedCall(name, encode_call_values(values)))
 
 
 def combine_updates(updates: Sequence[OperationWithEndpoint[Update]]) -> OperationWithEndpoint[Update]:

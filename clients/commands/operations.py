@@ -1,4 +1,4 @@
-"""The options that give `query`, `update` and `subscribe` their SPARQL: as text, a file, or a JSAP profile."""
+"""The options that give `query`, `update` and `subscribe` their SPARQL: as text, a file, or by a name."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import CommonClientOptions, JsapRequestBuilder, OperationWithEndpoint
+from triplewire.clients.application import CommonClientOptions, JsapRequestBuilder, OperationWithEndpoint, build_call
 from triplewire.clients.protocol.addresses import EndpointUrls
 
 from .common import CredentialAndTlsOptions, apply_click_options, read_sparql, sparql_arguments
@@ -85,11 +85,30 @@ class ProfileEntry:
         return {"settings": settings, "authorization": authorization}
 
 
+@dataclass(frozen=True, slots=True)
+class BrokerUpdate:
+    """A named update of the broker at `--url`, with its values. The methods are those of `SparqlText`."""
+
+    name: str
+    values: dict[str, str]
+
+    def build_update(self, url: str) -> OperationWithEndpoint[Update]:
+        """Return the call and its endpoint."""
+        return OperationWithEndpoint(build_call(self.name, self.values), EndpointUrls.from_url(url).update)
+
+    def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
+        """Return the client's settings and token source."""
+        return SparqlText("").resolve_client_options(url, access)
+
+
 def operation_options(kind: str) -> Callable[[C], C]:
     """Return a decorator that adds the SPARQL argument, `-f`, `--jsap`, `--id` and `--bind`.
 
-    The command receives them as `source`, a `SparqlText` or a `ProfileEntry`. `kind` is "query" or "update".
+    The command receives them as `source`, a `SparqlText` or a `ProfileEntry`. `kind` is "query" or "update". An
+    update can also be a `BrokerUpdate`, from `--run`.
     """
+    is_update = kind == "update"
+    run_option = click.option("--run", metavar="NAME", help="Run this named update of the broker's settings.")
     options = (
         sparql_arguments,
         click.option(
@@ -99,13 +118,14 @@ def operation_options(kind: str) -> Callable[[C], C]:
             help=f"Take the {kind} from this application profile. --url overrides the profile's address.",
         ),
         click.option("--id", "name", metavar="NAME", help=f"With --jsap: the name of the {kind}."),
+        *([run_option] if is_update else []),
         click.option(
             "--bind",
             "values",
             metavar="VAR=VALUE",
             multiple=True,
             callback=_parse_bindings,
-            help="With --jsap: the value of a forced binding. Repeat it for several.",
+            help=f"With --jsap{' or --run' * is_update}: the value of a variable. Repeat it for several.",
         ),
     )
 
@@ -118,8 +138,13 @@ def operation_options(kind: str) -> Callable[[C], C]:
             profile: str | None,
             name: str | None,
             values: dict[str, str],
+            run: str | None = None,
             **other_options: Any,
         ) -> object:
+            if run is not None:
+                if any(each is not None for each in (sparql, file, profile, name)):
+                    raise click.UsageError("with --run, give values with --bind, and neither SPARQL nor --jsap")
+                return command(source=BrokerUpdate(run, values), **other_options)
             if profile is None:
                 if name is not None or values:
                     raise click.UsageError("--id and --bind need --jsap")

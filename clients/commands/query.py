@@ -31,7 +31,7 @@ from .common import (
     sparql_arguments,
 )
 from .help import SectionedCommand, format_examples
-from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
+from .operations import BrokerUpdate, ProfileEntry, SparqlText, operation_options, override_query_dataset
 
 RESULT_FORMATS = {
     "json": media.JSON_RESULTS_FORMAT,
@@ -122,6 +122,7 @@ def print_table(names: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     epilog=format_examples(
         "triplewire update 'INSERT DATA { <http://example.org/kitchen> <http://example.org/temperature> 21.5 }'",
         "triplewire update --jsap rooms.jsap --id SET_TEMPERATURE --bind room=ex:kitchen --bind t=21.5",
+        "triplewire update --run move --bind card=ex:card1 --bind to=2",
     ),
 )
 @broker_options(BROKER_OR_ENDPOINT_HELP)
@@ -138,7 +139,7 @@ def update(
     url: str,
     using: tuple[str, ...],
     using_named: tuple[str, ...],
-    source: SparqlText | ProfileEntry,
+    source: SparqlText | ProfileEntry | BrokerUpdate,
     access: CredentialAndTlsOptions,
 ) -> None:
     """Execute a SPARQL update.
@@ -149,6 +150,8 @@ def update(
     request = source.build_update(url)
     operation = request.operation
     if using or using_named:
+        if operation.call is not None:
+            raise click.UsageError("a named update has its own graphs, so --run excludes --using-graph")
         operation = replace(operation, using_graphs=using, using_named_graphs=using_named)
     http_request = build_update_request(request.url, operation, request.http_method)
     # If --url is itself the endpoint, it may belong to another SPARQL server, which does not know `quads`.

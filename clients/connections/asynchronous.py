@@ -261,6 +261,24 @@ class AsyncConnection(AsyncClosing):
         self.check_process()
         self._update_sender.enqueue_update(self._request_builder.build_update(update, {**(values or {}), **bindings}))
 
+    async def run(
+        self,
+        name: str,
+        values: Mapping[str, object] | None = None,
+        /,
+        *,
+        wait: bool = True,
+        timeout_s: float | None = None,
+        **bindings: object,
+    ) -> QuadCounts | None:
+        """Run a named update of the broker. See `Connection.run`."""
+        self.check_process()
+        request = self._request_builder.build_call(name, {**(values or {}), **bindings})
+        if wait:
+            return await self._apply_update(request, timeout_s)
+        self._update_sender.enqueue_update(request)
+        return None
+
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
         """Collect updates, and apply them atomically at the end of the block. See `Connection.batch`."""

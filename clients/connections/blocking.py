@@ -193,6 +193,31 @@ class Connection(Closing):
         """
         SHARED_EVENT_LOOP_THREAD.run(_enqueue_update(self._async_connection, update, {**(values or {}), **bindings}))
 
+    def run(
+        self,
+        name: str,
+        values: Mapping[str, object] | None = None,
+        /,
+        *,
+        wait: bool = True,
+        timeout_s: float | None = None,
+        **bindings: object,
+    ) -> QuadCounts | None:
+        """Run a named update of the broker, `[updates.NAME]` in its settings, in order with all other updates.
+
+        The result and the exceptions are those of `update`.
+
+        Args:
+            name: The name of the update.
+            values: Values for the update's variables. Only this can have a variable called `wait` or `timeout_s`.
+            wait: If false, queue the update as `send` does, and return None.
+            timeout_s: The longest time to wait.
+            **bindings: More values, which override those in `values`.
+        """
+        return SHARED_EVENT_LOOP_THREAD.run(
+            self._async_connection.run(name, values, wait=wait, timeout_s=timeout_s, **bindings)
+        )
+
     @contextmanager
     def batch(self) -> Iterator[Batch]:
         """Collect updates, and apply them atomically at the end of the `with` block. Subscribers are notified once.

@@ -14,7 +14,7 @@ from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_UPDATES
 from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome
 from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, UpdateReceipt
 
-from .outbox import QueuedUpdate
+from .outbox import QueuedUpdate, get_update_text
 
 _MAX_BUNDLE_CHARS = 200_000
 _PAUSE_AFTER_REFUSAL_S = 60.0
@@ -45,7 +45,7 @@ class UpdateBundler:
         bundle: list[QueuedUpdate] = []
         char_count = 0
         for queued in queue:
-            char_count += len(queued.update.operation.sparql)
+            char_count += len(get_update_text(queued.update.operation))
             if queued.update.url != url or char_count > _MAX_BUNDLE_CHARS or len(bundle) == self._max_count:
                 break
             bundle.append(queued)

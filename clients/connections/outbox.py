@@ -2,6 +2,9 @@
 
 Each update has an idempotency key, `NAME:NUMBER`, by which the broker recognizes a retry. The name belongs to the run
 of the program, not to the file: if an older copy of the file were restored, numbers would otherwise be used twice.
+
+The call of a named update has its values in the column `sparql`, and `{"run": NAME}` in the column `graphs`. Earlier
+versions fail on such a row, and so neither drop it nor send it as SPARQL.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, OutboxFull
-from triplewire.broker.model import Update
+from triplewire.broker.model import NamedCall, Update
 from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqlite_errors
 from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.protocol.flows import Method
@@ -35,6 +38,11 @@ class QueuedUpdate(NamedTuple):
 
     sequence_number: int
     update: OperationWithEndpoint[Update]
+
+
+def get_update_text(update: Update) -> str:
+    """Return the SPARQL of an update, or the values of a call."""
+    return update.sparql if update.call is None else update.call.values
 
 
 class UpdateOutbox:
@@ -80,15 +88,16 @@ class UpdateOutbox:
             ClientError: The file cannot be written.
         """
         update = request.operation
-        size = len(update.sparql.encode())
+        text = get_update_text(update)
+        size = len(text.encode())
         if self._update_count and self._size_bytes + size > self._max_bytes:
             raise OutboxFull(
                 f"the outbox is full: {self._update_count} updates of {self._size_bytes:,} "
                 "bytes are waiting for the broker "
                 "(outbox_bytes)"
             )
-        graphs = json.dumps([update.using_graphs, update.using_named_graphs])
-        row = (self._idempotency_key_prefix, request.url, request.http_method.value, update.sparql, graphs)
+        graphs = [update.using_graphs, update.using_named_graphs] if update.call is None else {"run": update.call.name}
+        row = (self._idempotency_key_prefix, request.url, request.http_method.value, text, json.dumps(graphs))
         with self._translate_sqlite_errors():
             cursor = self._database.execute(
                 "INSERT INTO updates (key, url, method, sparql, graphs) VALUES (?, ?, ?, ?, ?)", row
@@ -142,9 +151,13 @@ class UpdateOutbox:
             ).fetchone()
         if row is None:
             return None
-        number, run_id, url, method, sparql, graphs = row
-        using_graphs, using_named_graphs = json.loads(graphs)
-        update = Update(sparql, tuple(using_graphs), tuple(using_named_graphs), idempotency_key=f"{run_id}:{number}")
+        number, run_id, url, method, text, graphs_json = row
+        key = f"{run_id}:{number}"
+        graphs = json.loads(graphs_json)
+        if isinstance(graphs, dict):
+            update = Update("", idempotency_key=key, call=NamedCall(graphs["run"], text))
+        else:
+            update = Update(text, tuple(graphs[0]), tuple(graphs[1]), idempotency_key=key)
         return QueuedUpdate(number, OperationWithEndpoint(update, url, Method(method)))
 
     def remove(self, number: int) -> None:

@@ -22,6 +22,7 @@ from triplewire.broker.errors import (
     IdempotencyKeyOutOfOrder,
 )
 from triplewire.broker.model import Query
+from triplewire.broker.wire.named_updates import UNKNOWN_UPDATE_CODE
 
 from .flows import (
     RESULTS_ACCEPT_HEADER,
@@ -38,7 +39,7 @@ UNAVAILABLE_HTTP_STATUSES = frozenset({429, 502, 503})
 _ACCESS_DENIED_HTTP_STATUSES = frozenset({401, 404, 405})
 _ACCESS_DENIED_ERROR_CODES = frozenset({"insufficient_scope"})
 # These errors have one of those statuses, but concern only the update.
-_UPDATE_REFUSED_ERROR_CODES = frozenset({"graph_not_found"})
+_UPDATE_REFUSED_ERROR_CODES = frozenset({"graph_not_found", UNKNOWN_UPDATE_CODE})
 
 
 class UpdateDeliveryOutcome(Enum):

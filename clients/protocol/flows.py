@@ -25,6 +25,7 @@ from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, Connection
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, bare_media_type
+from triplewire.broker.wire.named_updates import encode_operation
 from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
 from triplewire.clients.settings import ClientSettings
@@ -291,8 +292,8 @@ def build_update_request(url: str, update: Update, method: Method) -> HttpReques
     headers = {"prefer": "receipt"}  # other servers ignore an unknown preference, but may refuse a URL parameter
     if update.idempotency_key:
         headers["idempotency-key"] = update.idempotency_key
-    if method is Method.URL_ENCODED_POST:
-        body = urlencode((("update", update.sparql), *graphs)).encode()
+    if update.call is not None or method is Method.URL_ENCODED_POST:
+        body = urlencode((*encode_operation(update).items(), *graphs)).encode()
         return HttpRequestStep("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
     headers |= {"content-type": "application/sparql-update"}
     return HttpRequestStep("POST", url, graphs, headers, update.sparql.encode())

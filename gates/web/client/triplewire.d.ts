@@ -276,6 +276,12 @@ export class Triplewire<Format extends keyof RowFormats = "values"> {
   /** Apply an update once, after this client's earlier ones. Resolve when this client's live rows include it. */
   // biome-ignore lint/suspicious/noConfusingVoidType: the result stays assignable to Promise<void>, as in version 0.4
   update(text: string, options?: UpdateOptions): Promise<Receipt & void>;
+  /** Like `update`, but run a named update of the broker. A string can also stand for an IRI, a number or a time. */
+  run(
+    name: string,
+    values?: Record<string, SingleValue>,
+    options?: Omit<UpdateOptions, "parameters">,
+  ): Promise<Receipt>;
   /** Return the histories that the broker records and the client may read. */
   histories(): Promise<History[]>;
   /** Return points of a history, with `key`, `time` and `value`, or with aggregates in place of `value`. */

@@ -9,7 +9,7 @@ import { Login, requestToken } from "./login.js";
 import { parseTriples } from "./n_triples.js";
 import { Outbox } from "./outbox.js";
 import { ROW_FORMATS } from "./rows.js";
-import { XSD } from "./terms.js";
+import { XSD, encodeValues } from "./terms.js";
 import { UpdateRequests } from "./update_requests.js";
 
 const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
@@ -74,7 +74,15 @@ export class Triplewire {
   }
 
   async update(text, options = {}) {
-    const { receipt, quads, replayed, notifications } = await this.#outbox.send(String(text), this.#login, options);
+    return this.#apply({ text: String(text) }, options);
+  }
+
+  async run(name, values = {}, options = {}) {
+    return this.#apply({ name: String(name), text: encodeValues(values) }, options);
+  }
+
+  async #apply(operation, options) {
+    const { receipt, quads, replayed, notifications } = await this.#outbox.send(operation, this.#login, options);
     if (receipt) await this.#connection.waitForUpdate(receipt.position);
     // An older broker sends no receipt, and counts nothing in its response to a retry.
     const counts = receipt ?? (replayed ? undefined : quads);

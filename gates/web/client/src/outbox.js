@@ -74,8 +74,11 @@ export class Outbox {
     this.#retryMs = retryMs;
   }
 
-  /** Queue an update, and resolve to the broker's response. A BrokerError gets the property `mayBeApplied`. */
-  send(text, login, { key, parameters = {}, signal }) {
+  /**
+   * Queue an update, and resolve to the broker's response. A BrokerError gets the property `mayBeApplied`. With the
+   * `name` of an update of the broker, `text` has its values.
+   */
+  send({ name, text }, login, { key, parameters = {}, signal }) {
     signal?.throwIfAborted();
     if (this.#queue.size > 0 && this.#queuedChars + text.length > MAX_OUTBOX_CHARS) {
       const description = `the outbox is full: ${this.#queue.size} updates are waiting for the broker`;
@@ -84,6 +87,7 @@ export class Outbox {
     }
     this.#senderName ??= createSenderName();
     const update = {
+      name,
       text,
       key: key ?? `${this.#senderName}:${++this.#updateCount}`,
       hasOwnKey: key !== undefined && key !== null,

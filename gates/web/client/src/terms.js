@@ -67,9 +67,8 @@ export function serializeTerm(value) {
   // A user's JSON can have a member termType, but no method.
   if (value?.termType && typeof value.equals === "function") return serializeRdfJsTerm(value);
   if (value instanceof Date) {
-    const binding = dateBindings.get(value);
-    const isUnchanged = binding && Object.is(Date.parse(binding.value), value.getTime());
-    return isUnchanged ? serializeTerm(bindingToTerm(binding)) : typedLiteral(value.toISOString(), "dateTime");
+    const binding = findDateBinding(value);
+    return binding ? serializeTerm(bindingToTerm(binding)) : typedLiteral(value.toISOString(), "dateTime");
   }
   switch (typeof value) {
     case "string":
@@ -97,6 +96,31 @@ function serializeRdfJsTerm(term) {
     return `<<( ${[term.subject, term.predicate, term.object].map(serializeTerm).join(" ")} )>>`;
   }
   throw new TypeError(`the ${termType} ${JSON.stringify(value)} cannot be used as a value in SPARQL`);
+}
+
+/** Write the values of a named update as a JSON object. The broker gives each its declared type. */
+export function encodeValues(values) {
+  return JSON.stringify(Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toJsonValue(value)])));
+}
+
+function toJsonValue(value) {
+  const toLiteral = (text, datatype, language) => ({ type: "literal", value: text, datatype, "xml:lang": language });
+  const termType = typeof value?.equals === "function" && value.termType;
+  if (value instanceof Iri || termType === "NamedNode") return { type: "uri", value: value.value };
+  if (value instanceof Literal) return toLiteral(value.value, value.datatype, value.language);
+  if (termType === "Literal") return toLiteral(value.value, value.datatype?.value, value.language || undefined);
+  if (value instanceof Date) return findDateBinding(value) ?? toLiteral(value.toISOString(), `${XSD}dateTime`);
+  if (typeof value === "bigint") return toLiteral(String(value), `${XSD}integer`);
+  if (typeof value === "number" && !Number.isFinite(value)) {
+    return toLiteral(String(value).replace("Infinity", "INF"), `${XSD}double`);
+  }
+  return value;
+}
+
+/** Return the binding that a Date was read from, unless the Date has been changed since. */
+function findDateBinding(date) {
+  const binding = dateBindings.get(date);
+  return binding && Object.is(Date.parse(binding.value), date.getTime()) ? binding : undefined;
 }
 
 const typedLiteral = (value, name) => `"${value}"^^<${XSD}${name}>`;

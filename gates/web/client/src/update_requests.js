@@ -13,6 +13,7 @@ const SILENCE_MS = 4000;
 const SLOW_UPLOAD_CHARS_PER_MS = 16; // a probe can overtake a request that is still being sent
 const MAX_RESPONSE_DELAY_MS = 1000; // how long after the probe's response the update's may still arrive
 const UPDATE_HEADERS = { "Content-Type": "application/sparql-update" };
+const FORM_HEADERS = { "Content-Type": "application/x-www-form-urlencoded" };
 const RESPONSE_PARAMETERS = { quads: "count", receipt: "true" };
 
 export class UpdateRequests {
@@ -47,12 +48,14 @@ export class UpdateRequests {
   /** Send one update, and return the broker's response. With `detectsSilence`, this may throw ConnectionSilent. */
   async postUpdate(update, token, detectsSilence) {
     const query = new URLSearchParams([...Object.entries(RESPONSE_PARAMETERS), ...listParameters(update)]);
-    const headers = { ...UPDATE_HEADERS };
+    const isCall = update.name !== undefined;
+    const headers = { ...(isCall ? FORM_HEADERS : UPDATE_HEADERS) };
+    const body = isCall ? String(new URLSearchParams(encodeOperation(update))) : update.text;
     // Older brokers know only the header. It also keeps the URL constant, for which a browser caches the preflight.
     if (this.#keyLocation === "url") query.set("idempotency-key", update.key);
     else headers["Idempotency-Key"] = update.key;
     try {
-      const response = await this.#post(query, token, headers, update.text, detectsSilence);
+      const response = await this.#post(query, token, headers, body, detectsSilence);
       this.#keyLocation ??= "header";
       if (!response?.response) throw new ConnectionLost("the response is not from the broker");
       const { receipt, replayed } = response;
@@ -129,8 +132,10 @@ export class UpdateRequests {
 const listParameters = ({ parameters }) =>
   Object.entries(parameters).flatMap(([name, values]) => [values].flat().map(value => [name, String(value)]));
 
+const encodeOperation = ({ name, text }) => (name === undefined ? { update: text } : { run: name, values: text });
+
 function toBundleEntry(update) {
-  const entry = { update: update.text, "idempotency-key": String(update.key) };
+  const entry = { ...encodeOperation(update), "idempotency-key": String(update.key) };
   for (const [name, value] of listParameters(update)) entry[name] = [entry[name] ?? [], value].flat();
   return entry;
 }
