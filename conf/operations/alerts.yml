@@ -81,6 +81,13 @@ groups:
           summary: "An input of {{ $labels.instance }} has dropped MQTT messages"
           description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
 
+      - alert: TriplewireOutputRejected
+        expr: increase(triplewire_output_messages_set_aside_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "An output of {{ $labels.instance }} has set a message aside"
+          description: "Its receiver has rejected the message, and does not get it. /health names the output and the reason, under last_set_aside."
+
       - alert: TriplewireHistoryFailed
         expr: increase(triplewire_history_failures_total[10m]) > 0
         labels: {severity: ticket}

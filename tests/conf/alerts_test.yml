@@ -356,6 +356,21 @@ tests:
               description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
       - {alertname: TriplewireInputLosing, eval_time: 20m}
 
+  - name: a receiver rejects one message
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_output_messages_set_aside_total{instance="a"}', values: "0x4 1x25"}
+    alert_rule_test:
+      - {alertname: TriplewireOutputRejected, eval_time: 4m}
+      - alertname: TriplewireOutputRejected
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "An output of a has set a message aside"
+              description: "Its receiver has rejected the message, and does not get it. /health names the output and the reason, under last_set_aside."
+      - {alertname: TriplewireOutputRejected, eval_time: 20m}
+
   - name: a history fails once
     interval: 1m
     input_series:
