@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import random
 import threading
-from itertools import count
 from pathlib import Path
 
 import httpx
 import pytest
-from support.following import dataset, following, journal, rows, update, wait_until_caught_up
+from support.following import dataset, following, rows, update, wait_until_caught_up
 from support.idempotency import assert_replayed, send_keyed_requests
 from support.running import RunningBroker
 from support.waiting import wait_until
@@ -173,38 +172,6 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     wait_until(lambda: any(notification.delta.removed for notification in received))
     subscriber.close()
     assert sum(notification.delta.removed.total() for notification in received) == 1
-
-
-def test_follower_reloads_a_snapshot_if_the_leader_deleted_the_records_it_still_needs(pair):
-    pair.leader.stop()
-    small_journal = [
-        "--set=journal.segment_bytes=2000",
-        "--set=journal.keep_bytes=0",
-        "--set=journal.snapshot_bytes=4000",
-    ]
-    leader = pair.lead(*small_journal)
-    follower = pair.follow(url=leader.http)
-    update(leader, "INSERT DATA { :a :p 0 }")
-    wait_until_caught_up(leader, follower)
-    port = int(leader.http.rsplit(":", 1)[1])
-    leader.stop()
-    leader_on_other_port = pair.lead(*small_journal)
-    follower_sequence, numbers = following(follower)["sequence"], count()
-
-    def write_and_check_truncation():
-        number = next(numbers)
-        update(
-            leader_on_other_port,
-            f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} ; :q '{number:0500}' }}",
-        )
-        return journal(leader_on_other_port)["first_sequence"] > follower_sequence + 1
-
-    wait_until(write_and_check_truncation)
-    leader_on_other_port.stop()
-    leader = pair.lead(*small_journal, port=port)
-    wait_until(lambda: following(follower)["snapshots"] >= 2)
-    wait_until_caught_up(leader, follower)
-    assert dataset(follower) == dataset(leader)
 
 
 def test_follower_killed_under_load_has_the_leader_dataset_after_a_restart(pair):

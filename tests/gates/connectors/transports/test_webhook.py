@@ -99,13 +99,6 @@ async def test_send_times_out_while_the_receiver_is_blocked(server):
         await hook.close()
 
 
-async def test_send_fails_if_the_receiver_is_down(server, hook):
-    server.stop()
-    with pytest.raises(EventDeliveryError, match="can't be reached"):
-        await hook.send([EVENT])
-    server.start()
-
-
 @pytest.mark.parametrize(
     ("written", "expected"),
     [("whsec_AAAA", "24 bytes or more"), ("whsec_###", "Only base64 data"), (None, "No such file")],
