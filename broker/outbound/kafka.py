@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable
+import random
+from collections.abc import Awaitable, Collection
 from typing import Any
 
 from aiokafka.conn import create_conn
@@ -87,6 +88,27 @@ async def raise_connection_failure(address: TopicAddress, options: dict[str, Any
         except (KafkaConnectionError, OSError):
             if (host, port) == address.hosts[-1]:
                 raise
+
+
+async def send_to_any_node(consumer: Any, request: Any) -> Any:
+    """Send a request to one of the nodes that a started consumer knows, and return the response.
+
+    Raises:
+        KafkaError: No node has responded.
+    """
+    client = consumer._client  # noqa: SLF001 - a consumer has no public way to send a request
+    nodes = [node.nodeId for node in client.cluster.brokers()]
+    random.shuffle(nodes)
+    for node in nodes[1:]:
+        with contextlib.suppress(KafkaError):
+            return await client.send(node, request)
+    return await client.send(nodes[0], request)
+
+
+async def fetch_committed_offsets(consumer: Any, partitions: Collection[Any]) -> dict[Any, Any]:
+    """Return the `OffsetAndMetadata` of a consumer's group for those of `partitions` that have one."""
+    commits = await consumer._coordinator.fetch_committed_offsets(partitions)  # noqa: SLF001 - for the metadata
+    return {partition: commit for partition, commit in commits.items() if commit.offset >= 0}
 
 
 async def close_consumer(consumer: Any) -> None:

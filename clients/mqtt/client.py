@@ -62,7 +62,7 @@ class MqttClient(aiomqtt.Client):
             properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
             properties.ReceiveMaximum = settings.in_flight
             properties.SessionExpiryInterval = settings.session_expiry_s
-            session = {"clean_start": not settings.client_id, "properties": properties}
+            session = {"clean_start": not (settings.client_id and settings.session_expiry_s), "properties": properties}
         super().__init__(
             settings.host,
             settings.port,
@@ -70,6 +70,7 @@ class MqttClient(aiomqtt.Client):
             password=settings.read_password(),
             identifier=settings.client_id,
             timeout=timeout_s,
+            keepalive=settings.keep_alive_s,
             protocol=aiomqtt.ProtocolVersion.V5 if is_v5 else aiomqtt.ProtocolVersion.V311,
             tls_context=settings.tls.create_ssl_context() if settings.tls else None,
             **session,
@@ -87,7 +88,7 @@ class MqttClient(aiomqtt.Client):
         self._client.loop_read = self._read_available_packets  # type: ignore[method-assign]
         self._unacknowledged_packet_ids: set[int] = set()
         self._acknowledged_count = 0
-        self._last_sample = WindowSample(0, 0)
+        self._last_sample = WindowSample(0, -1)  # no count is -1, so the first sample takes a ping
         self._ping_future: asyncio.Future[int] | None = None  # for the count of received messages at the response
         self._original_paho_handle_pingresp = self._client._handle_pingresp  # noqa: SLF001 - paho has no callback
         self._client._handle_pingresp = self._handle_ping_response  # type: ignore[method-assign]  # noqa: SLF001
@@ -186,6 +187,10 @@ class MqttClient(aiomqtt.Client):
     ) -> None:
         self.has_resumed_session = flags.session_present
         self.max_packet_bytes = getattr(properties, "MaximumPacketSize", MAX_PACKET_BYTES)
+        # paho ignores the server's limit on unacknowledged messages (MQTT 5, 4.9), and refuses a change once connected.
+        own_limit = self._client.max_inflight_messages
+        server_limit = getattr(properties, "ReceiveMaximum", own_limit)
+        self._client._max_inflight_messages = min(own_limit, server_limit)  # noqa: SLF001
         super()._on_connect(client, userdata, flags, reason_code, properties)
 
     def _on_disconnect(

@@ -74,7 +74,13 @@ class ReconnectingMqttSubscriber:
         client_settings: The timeout and the delays between attempts to connect.
         stale_topics: Filters of earlier settings, which the session may still have. The link unsubscribes from them.
         is_subscribed: Whether the session is known to have exactly the current filters.
+        has_session: Whether the server should have a session from an earlier process.
         watches_server_queue: Whether to maintain `server_holding_since`, which takes pings while messages arrive.
+
+    Attributes:
+        lost_session_count: How often the server no longer had the session, and thus the messages that waited in it.
+        unprocessed_count: The number of received messages that are not marked as processed.
+        unprocessed_qos0_count: The number of those with QoS 0.
     """
 
     def __init__(
@@ -84,6 +90,7 @@ class ReconnectingMqttSubscriber:
         *,
         stale_topics: Collection[str] = (),
         is_subscribed: bool = False,
+        has_session: bool = False,
         watches_server_queue: bool = False,
     ) -> None:
         client_settings = client_settings or ClientSettings()
@@ -92,8 +99,14 @@ class ReconnectingMqttSubscriber:
         self.is_subscribed = is_subscribed
         self.dropped_qos0_message_count = 0  # messages of QoS 0
         self.duplicate_message_count = 0
+        self.lost_session_count = 0
+        self.unprocessed_count = 0
+        self.unprocessed_qos0_count = 0
         self.last_connection_error = ""  # why there is no connection
         self._settings = settings
+        self._has_session = has_session
+        self._processed_count = 0
+        self._count_to_catch_up: int | None = None
         self._topic_filters = [strip_shared_subscription_prefix(topic) for topic in settings.topics]
         self._old_topics_to_unsubscribe = list(stale_topics)
         self._has_logged_unexpected_topic = False
@@ -131,6 +144,11 @@ class ReconnectingMqttSubscriber:
         """The monotonic time since which the server has been holding messages back, or None if it does not seem to."""
         return None if self._server_queue_detector is None else self._server_queue_detector.holding_since
 
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether the messages that waited at the first connection are processed. It needs `watches_server_queue`."""
+        return self._count_to_catch_up is not None and self._processed_count >= self._count_to_catch_up
+
     async def run(self) -> None:
         """Connect and reconnect until cancelled.
 
@@ -155,7 +173,10 @@ class ReconnectingMqttSubscriber:
     def mark_message_processed(self, message: MqttMessage) -> None:
         """Acknowledge a processed message, so that the server can discard it."""
         message.is_processed = True
+        self._processed_count += 1
+        self.unprocessed_count -= 1
         if message.qos == 0:
+            self.unprocessed_qos0_count -= 1
             return
         self._recently_processed_messages.append(message)
         if len(self._recently_processed_messages) > self._settings.in_flight:
@@ -193,11 +214,16 @@ class ReconnectingMqttSubscriber:
         detector = self._server_queue_detector = ServerQueueDetector(self._settings.in_flight, time.monotonic())
         while (sample := await client.sample_window()) is not None:
             detector.add_sample(sample, time.monotonic())
+            if self._count_to_catch_up is None and detector.has_been_empty:
+                self._count_to_catch_up = self._processed_count + self.unprocessed_count
             await asyncio.wait({client.closed_future}, timeout=_WINDOW_SAMPLE_INTERVAL_S)
 
     def _set_current_client(self, client: MqttClient) -> None:
         if client is not self._client and not client.has_resumed_session:
             self._messages_by_packet_id.clear()  # a new session reuses the packet identifiers
+            if self._has_session:
+                self.lost_session_count += 1
+            self._has_session = False
         self._client = client
 
     async def _disconnect(self, client: MqttClient) -> None:
@@ -234,6 +260,7 @@ class ReconnectingMqttSubscriber:
                 raise aiomqtt.MqttError(f"the broker refuses {topic}: {code}")
         self._old_topics_to_unsubscribe = []
         self.is_subscribed = True
+        self._has_session = True
 
     def _handle_received_message(self, client: MqttClient, message: MQTTMessage) -> None:
         self._set_current_client(client)  # the messages of a session can arrive before `connect` returns
@@ -266,6 +293,9 @@ class ReconnectingMqttSubscriber:
             self._messages_by_packet_id[message.mid] = received
             if self._server_queue_detector is not None:
                 received.waiting_since = self._server_queue_detector.estimate_publish_time(received.waiting_since)
+        else:
+            self.unprocessed_qos0_count += 1
+        self.unprocessed_count += 1
         self.received_message_queue.put_nowait(received)
 
     def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:

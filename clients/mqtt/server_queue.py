@@ -33,6 +33,7 @@ class ServerQueueDetector:
 
     def __init__(self, in_flight: int, connected_at: float) -> None:
         self._in_flight = in_flight
+        self._connected_at = connected_at
         self._largest_count = 0
         self._previous_sample = WindowSample(0, 0)
         self._previous_sample_time = connected_at
@@ -44,6 +45,11 @@ class ServerQueueDetector:
     def holding_since(self) -> float | None:
         """The last time at which the server's queue was empty, or None if nothing shows that messages wait in it."""
         return self._empty_at if self._is_holding else None
+
+    @property
+    def has_been_empty(self) -> bool:
+        """Whether a sample has shown the server's queue to be empty."""
+        return self._empty_at > self._connected_at
 
     def estimate_publish_time(self, now: float) -> float:
         """Return since when a message that arrives at `now` may have been waiting at the server."""

@@ -52,6 +52,7 @@ class MqttSettings:
     # The maximum number of waiting QoS 0 messages; more are lost and counted.
     max_queued_qos0_messages: int = 10_000
     session_expiry_s: int = 86_400  # how long the server retains messages for a disconnected client
+    keep_alive_s: int = 60  # a server that has gone silent is noticed after at most twice this time
     protocol_version: str = "auto"  # "5", "3.1.1", or "auto": 5 if the server supports it
     clean_session: bool = False  # for 3.1.1, whose sessions never expire: end the session with the connection
 

@@ -16,6 +16,7 @@ class InputMessage:
     Attributes:
         timestamp: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
         delivery_id: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
+        idempotency_key: The key for the message's update, if the source can derive one that is the same each time.
         is_first_delivery: Whether the message is certainly not a redelivery.
         ack_handle: The data that the source needs in order to acknowledge the message.
         partition: The Kafka partition. Messages of different partitions can be redelivered in another order.
@@ -32,6 +33,7 @@ class InputMessage:
     is_mqtt_retained: bool = False
     partition: int = 0
     waiting_since: float = field(default_factory=time.monotonic)
+    idempotency_key: str = ""
 
 
 class Backlog(NamedTuple):
@@ -41,23 +43,41 @@ class Backlog(NamedTuple):
         message_count: The number of those messages that the source can count.
         waiting_since: The monotonic time since which messages have been waiting at the server, if that is known.
         has_uncounted_messages: Whether the server holds back further messages.
+        volatile_count: The number of unacknowledged messages, handed over or not, that a stop would lose.
     """
 
     message_count: int = 0
     waiting_since: float | None = None
     has_uncounted_messages: bool = False
+    volatile_count: int = 0
 
 
 class SourceUnavailable(Exception):
     """The MQTT or Kafka server from which messages are read is unreachable or refuses the client."""
 
 
+class KeyLookup(Protocol):
+    """The interface by which a source finds out how far the dataset has got in its keys, `NAME:NUMBER`.
+
+    The store counts each number up to a name's highest one as applied.
+    """
+
+    def take_journaled_number(self, name: str) -> int | None:
+        """Return the last number of a name that has got a journal record since the previous call, if any has."""
+
+    async def is_applied(self, name: str, number: int) -> bool:
+        """Return whether an update with this number or a higher one was applied."""
+
+    async def find_highest_number(self, name: str, applied_number: int) -> int:
+        """Return the highest number that was applied, given one that `is_applied`."""
+
+
 class MessageSource(Protocol):
     """The interface for receiving MQTT or Kafka messages. It connects on first use, and again after each failure.
 
     Attributes:
-        acknowledges_without_round_trip: Whether `acknowledge` returns without waiting for the server, so that it can
-            follow each update.
+        acknowledges_without_round_trip: Whether `acknowledge` returns without waiting for a server or a disk, so that
+            it can follow each update.
     """
 
     acknowledges_without_round_trip: bool
@@ -70,10 +90,10 @@ class MessageSource(Protocol):
         """
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
-        """Tell the server that `messages` have been processed, so that it does not deliver them again.
+        """Record that `messages` have been processed, so that they are not delivered again.
 
         Raises:
-            SourceUnavailable: If the acknowledgment fails. The messages are then delivered again.
+            StoreError: If the input's state cannot be written.
         """
 
     @property
@@ -83,6 +103,10 @@ class MessageSource(Protocol):
     @property
     def dropped_message_count(self) -> int:
         """The number of messages that the source dropped because too many were waiting."""
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether all messages that waited at the server at the first connection have been acknowledged."""
 
     @property
     def backlog(self) -> Backlog:

@@ -18,7 +18,8 @@ is the moment at which the copy of the journal ends. It fixes the dataset, and e
 4. Streams come before the cut, so that a stream does not know an event whose triples the dataset lacks. Clients and
    signing keys do not depend on the dataset. They come before the cut too, like any file of an unknown kind.
 
-No order brings back a message that an input acknowledged after the cut, because its server has then forgotten it.
+No order brings back an MQTT message that an input acknowledged after the cut, because its server has then forgotten it.
+The position of a Kafka input is ahead of the cut too, but the input finds that out from the keys, and goes back.
 """
 
 from __future__ import annotations

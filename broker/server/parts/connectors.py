@@ -36,7 +36,7 @@ _METRICS = (
     ("inputs.set_aside", "input_messages_set_aside", "Messages that inputs keep for a retry"),
     ("inputs.unchanged", "input_messages_unchanged_total", "Input messages whose update changed nothing"),
     ("inputs.skipped", "input_skipped_total", "Elements without a value and retained messages that inputs skipped"),
-    ("inputs.lost", "input_messages_lost_total", "MQTT messages with QoS 0 dropped because too many were waiting"),
+    ("inputs.lost", "input_messages_lost_total", "Messages that were dropped or deleted before inputs applied them"),
     ("inputs.waiting", "input_messages_waiting", "Messages that inputs have yet to process"),
     ("inputs.lag_s", "input_lag_seconds", "Time for which the oldest message of any input has been waiting"),
     ("inputs.silence_s", "input_silence_seconds", "Longest time for which an input has received no message"),

@@ -9,6 +9,7 @@ from triplewire.gates.connectors.state.input_state import InputConnectorStateFil
 from triplewire.gates.connectors.transports.loading import create_source
 from triplewire.gates.sparql.update import WriteExecutor
 
+from .applied_keys import AppliedKeys
 from .attempts import Attempts
 from .feed import FeedApplier
 from .input import InputConnector
@@ -52,10 +53,11 @@ def _assemble_for_posts(
 def _assemble_for_topic(
     name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites
 ) -> InputConnector:
-    source = create_source(f"inputs.{name}", switch.current.config, state)
-    ledger = InputLedger(name, state, switch)
     attempts = Attempts(name, switch)
-    submitter = UpdateSubmitter(writes, switch, attempts)
+    keys = AppliedKeys(writes, attempts)
+    source = create_source(f"inputs.{name}", switch.current.config, state, keys)
+    ledger = InputLedger(name, state, switch)
+    submitter = UpdateSubmitter(writes, switch, attempts, keys)
     intake = SourceIntake(source, OrderedApplier(submitter, state, ledger, attempts), switch, ledger, attempts)
     return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
 

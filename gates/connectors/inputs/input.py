@@ -5,6 +5,7 @@ The *lag* is the time for which the oldest unprocessed message has been waiting,
 
 from __future__ import annotations
 
+import asyncio
 import time
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
@@ -15,6 +16,8 @@ from triplewire.gates.connectors.state.input_state import InputConnectorStateFil
 from .ledger import InputLedger
 from .retry import SetAsideRetrier
 from .settings import SettingsSwitch
+
+_POLL_INTERVAL_S = 0.005
 
 
 class IntakeState(NamedTuple):
@@ -56,6 +59,7 @@ class InputConnector:
         lag_s = 0 if backlog.waiting_since is None else round(now - backlog.waiting_since, 3)
         silence_s = 0 if backlog.message_count else round(now - self.ledger.last_arrival_at, 3)
         refusal_problem = self.ledger.describe_problem()
+        loss = self.ledger.describe_loss()
         is_behind = not problem and lag_s > config.max_lag_s
         if is_behind:
             at_server = ", and more at the server" if backlog.has_uncounted_messages else ""
@@ -64,19 +68,24 @@ class InputConnector:
             problem = f"no message for {silence_s:.0f} s (max_silence_s)"
         return {
             **self.ledger.report(),
-            "lost": dropped_count,
+            "lost": dropped_count + self.state_file.losses.message_count,
             "waiting": backlog.message_count,
             "more_waiting": backlog.has_uncounted_messages,
             "lag_s": lag_s,
-            "behind": is_behind and not refusal_problem,
+            "behind": is_behind and not (refusal_problem or loss),
             "silence_s": silence_s,
             "client_id": self.state_file.mqtt_or_kafka_client_name,
-            "trouble": "; ".join(filter(None, (problem, refusal_problem))),
+            "trouble": "; ".join(filter(None, (problem, refusal_problem, loss))),
         }
 
     async def run(self) -> None:
         """Run the intake. Cancel this call before `close`."""
         await self.intake.run()
+
+    async def wait_for_volatile_messages(self) -> None:
+        """Wait until the running input has no message that closing it would lose."""
+        while self.intake.describe_state().backlog.volatile_count:  # noqa: ASYNC110 - an event would cost every message
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def close(self) -> None:
         """Finish the posts and the retry that are in progress, disconnect, and close the state file."""

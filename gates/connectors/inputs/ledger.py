@@ -156,6 +156,17 @@ class InputLedger:
         """Stop reporting the recent refusals, because the operator has dealt with them."""
         self._refusals.forget_outcomes()
 
+    # --- messages that never arrived ----------------------------------------------------------------------------
+
+    def describe_loss(self) -> str:
+        """Return the last loss that the source has recorded, while that is a problem, or else an empty string."""
+        return self._state_file.losses.describe_problem(self._input_name)
+
+    async def keep_up_losses(self) -> None:
+        """End the report of a loss when its time is over."""
+        if self._state_file.losses.needs_upkeep:
+            await self._state_file.call(self._state_file.losses.keep_up)
+
     # --- set-aside messages -------------------------------------------------------------------------------------
 
     async def set_aside(self, refusals: Sequence[Refusal]) -> None:

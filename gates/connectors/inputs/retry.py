@@ -119,9 +119,11 @@ class SetAsideRetrier:
         return report
 
     async def discard(self, numbers: range) -> int:
-        """Delete the messages with these numbers, and return their count."""
+        """Delete the messages with these numbers, and return their count. Discarding all also dismisses a loss."""
         async with self._lock:
             self._check_is_open()
+            if numbers == ALL_NUMBERS:
+                await self._state_file.call(self._state_file.losses.dismiss)
             count = await self._delete(numbers)
             await self._state_file.wait_until_shared()
         return count

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from triplewire.broker.errors import StoreError
-from triplewire.gates.connectors.message import Backlog, InputMessage, MessageSource, SourceUnavailable
+from triplewire.gates.connectors.message import InputMessage, MessageSource, SourceUnavailable
 
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryApplier, DeliveryState
@@ -42,7 +42,7 @@ class SourceIntake:
         count = len(times) + at_source.message_count
         times += [since for since in (at_source.waiting_since, self._next_message_waiting_since) if since is not None]
         return IntakeState(
-            Backlog(count, min(times, default=None), at_source.has_uncounted_messages),
+            at_source._replace(message_count=count, waiting_since=min(times, default=None)),
             self._source.dropped_message_count,
             self._attempts.last_error or self._source.last_error,
         )
@@ -58,6 +58,7 @@ class SourceIntake:
                     self._ledger.record_arrival()
                 if messages:
                     await self._process(messages)
+                await self._ledger.keep_up_losses()
             except (SourceUnavailable, StoreError) as error:
                 await self._attempts.back_off(error)
             else:

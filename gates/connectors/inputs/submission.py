@@ -24,6 +24,7 @@ from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Elements, UpdateResult
 from triplewire.broker.update.combined import build_element_update
 
+from .applied_keys import AppliedKeys
 from .attempts import Attempts
 from .delivery import Delivery
 from .keyed_writes import KeyedWrites
@@ -41,10 +42,13 @@ class SettingsReplaced(Exception):
 class UpdateSubmitter:
     """The sender of one input's updates, which retries them as the table above says."""
 
-    def __init__(self, writes: KeyedWrites, settings: SettingsSwitch, attempts: Attempts) -> None:
+    def __init__(
+        self, writes: KeyedWrites, settings: SettingsSwitch, attempts: Attempts, applied_keys: AppliedKeys | None = None
+    ) -> None:
         self._writes = writes
         self._settings = settings
         self._attempts = attempts
+        self._applied_keys = applied_keys or AppliedKeys(writes, attempts)
         self._timeout_count = 0  # of single messages, since the last success
         self._cooldown_ends_at = 0.0
         self._is_journaled = False  # whether the last update got a record, for which it had to wait
@@ -85,6 +89,8 @@ class UpdateSubmitter:
                 self._temporary_keys = _generate_keys()  # so that no later key stands for one of these
                 return []
         self._last_series_length = len(series.results)
+        for key, result in zip(keys, series.results, strict=False):
+            self._applied_keys.record_result(key, result)
         if series.results:
             self._attempts.reset()
         if series.failure is not None:
@@ -125,6 +131,7 @@ class UpdateSubmitter:
                 self._timeout_count = 0
                 self._attempts.reset()
                 self._is_journaled = result is not None and result.journal_sequence_number is not None
+                self._applied_keys.record_result(key, result)
                 return result
 
     async def was_applied(self, delivery: Delivery) -> bool:

@@ -12,6 +12,8 @@ from typing import NamedTuple, TypeVar, TypeVarTuple
 from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.message import InputMessage
 
+from .losses import LOSS_SCHEMA, InputLosses
+from .positions import POSITION_SCHEMA, StoredPositions
 from .set_aside import SET_ASIDE_SCHEMA, SetAsideMessages
 from .state_file import ConnectorStateFile
 
@@ -37,10 +39,11 @@ class IdempotencyKey(NamedTuple):
 
 
 class InputConnectorStateFile(ConnectorStateFile):
-    """An SQLite file with the idempotency keys of recent messages, the subscribed topics, and the refused messages.
+    """An SQLite file with the idempotency keys of recent messages, the refused messages, and the place in a topic.
 
     The store applies an update with a known key only once, even after a crash. A message's key is persisted before its
-    update is submitted, so a redelivered message gets the same key.
+    update is submitted, so a redelivered message gets the same key. That also holds for the keys that a Kafka
+    source derives, because a writer of an earlier version may take over, which knows only the persisted ones.
     """
 
     def __init__(
@@ -54,7 +57,7 @@ class InputConnectorStateFile(ConnectorStateFile):
             StoreError: If the file cannot be used, or another process has it open.
         """
         self.is_persistent = path is not None or session is not None
-        super().__init__(path, _SQLITE_SCHEMA + SET_ASIDE_SCHEMA, session)
+        super().__init__(path, _SQLITE_SCHEMA + SET_ASIDE_SCHEMA + LOSS_SCHEMA + POSITION_SCHEMA, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
@@ -64,6 +67,8 @@ class InputConnectorStateFile(ConnectorStateFile):
             (name,) = self._database.execute("SELECT name FROM input").fetchone()
         self.mqtt_or_kafka_client_name: str = name  # the input's MQTT client ID or Kafka consumer group
         self.set_aside = SetAsideMessages(self._database, self._transaction, self._max_retained_idempotency_keys)
+        self.losses = InputLosses(self._database, self._transaction)
+        self.positions = StoredPositions(self._database, self._transaction)
         self._executor = ThreadPoolExecutor(1, "input")
 
     async def call(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
@@ -121,6 +126,15 @@ class InputConnectorStateFile(ConnectorStateFile):
             self._database.execute("INSERT OR REPLACE INTO taken (mark, key) VALUES (?, ?)", (delivery_id, row[1]))
         return True
 
+    def has_had_mqtt_session(self) -> bool:
+        """Return whether an MQTT server has ever confirmed a subscription of the input.
+
+        Raises:
+            StoreError: If the file cannot be read.
+        """
+        with self._translate_sqlite_errors():
+            return self._database.execute("SELECT 1 FROM subscriptions WHERE is_confirmed").fetchone() is not None
+
     def record_pending_mqtt_subscription(self, topic: str) -> tuple[list[str], bool]:
         """Record that the connector's MQTT session is about to subscribe to `topic`.
 
@@ -153,8 +167,11 @@ class InputConnectorStateFile(ConnectorStateFile):
             row = self._database.execute("SELECT key FROM taken WHERE mark = ?", (message.delivery_id,)).fetchone()
             if row is not None:
                 return IdempotencyKey(row[0], is_from_earlier_delivery=True)
+        if message.idempotency_key:
+            row = message.delivery_id, message.idempotency_key
+            self._database.execute("INSERT OR REPLACE INTO taken (mark, key) VALUES (?, ?)", row)
+            return IdempotencyKey(message.idempotency_key)
         cursor = self._database.execute("INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,))
-        # A key stands for all lower numbers with its name, and only one partition is redelivered in order.
-        key = f"{self._idempotency_key_prefix}-{message.partition}:{cursor.lastrowid}"
+        key = f"{self._idempotency_key_prefix}:{cursor.lastrowid}"
         self._database.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))
         return IdempotencyKey(key)

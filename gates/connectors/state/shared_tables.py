@@ -18,7 +18,7 @@ from typing import Any
 
 from triplewire.broker.shared_state import SharedState, StateChanges
 
-_SET_ASIDE_ENTRY_PREFIX = '["set_aside'
+_NEWER_ENTRY_PREFIXES = ('["set_aside', '["losses"', '["positions"')
 
 
 class ConnectorSession:
@@ -29,14 +29,14 @@ class ConnectorSession:
 
     def __init__(self, shared_state: SharedState, namespace: str) -> None:
         self._main = shared_state.open_session(namespace)
-        self._set_aside = shared_state.open_session(f"{namespace}/set-aside")
-        self.initial_entries: Mapping[str, str] = {**self._main.initial_entries, **self._set_aside.initial_entries}
+        self._newer = shared_state.open_session(f"{namespace}/set-aside")
+        self.initial_entries: Mapping[str, str] = {**self._main.initial_entries, **self._newer.initial_entries}
 
     def put(self, changes: StateChanges) -> None:
         """Queue changes, each in the namespace of its table."""
-        set_aside = {key: value for key, value in changes.items() if key.startswith(_SET_ASIDE_ENTRY_PREFIX)}
-        self._main.put({key: value for key, value in changes.items() if key not in set_aside})
-        self._set_aside.put(set_aside)
+        newer = {key: value for key, value in changes.items() if key.startswith(_NEWER_ENTRY_PREFIXES)}
+        self._main.put({key: value for key, value in changes.items() if key not in newer})
+        self._newer.put(newer)
 
     async def flush(self) -> None:
         """Wait until the queued changes are committed. Raise `Overloaded` if this broker is no longer the writer."""

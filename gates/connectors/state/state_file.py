@@ -47,6 +47,12 @@ class ConnectorStateFile:
         if self._session is not None:
             await self._session.flush()
 
+    def share_deferred_changes(self) -> None:
+        """Queue the changes of the transactions with `defers_sharing`. Raise `StoreError` if the file fails."""
+        if self._session is not None:
+            with self._transaction("NORMAL"):
+                pass
+
     def close(self) -> None:
         """Close the database and release its lock."""
         self._database.close()
@@ -57,13 +63,14 @@ class ConnectorStateFile:
             yield
 
     @contextmanager
-    def _transaction(self, synchronous: str) -> Iterator[None]:
+    def _transaction(self, synchronous: str, *, defers_sharing: bool = False) -> Iterator[None]:
+        """Run the block in a transaction. With `defers_sharing`, its changes are shared with those of the next one."""
         with self._translate_sqlite_errors():
             try:
                 self._database.execute(f"PRAGMA synchronous = {synchronous}")
                 self._database.execute("BEGIN IMMEDIATE")
                 yield
-                changes = {} if self._shared_tables is None else self._shared_tables.take_changes()
+                changes = {} if defers_sharing or self._shared_tables is None else self._shared_tables.take_changes()
                 self._database.execute("COMMIT")
             finally:
                 self._database.connection.rollback()

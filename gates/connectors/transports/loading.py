@@ -8,11 +8,11 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from triplewire.broker.config.connector_kinds import WEBHOOK, ConnectorKind
+from triplewire.broker.config.connector_kinds import KAFKA, WEBHOOK, ConnectorKind
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
-from triplewire.gates.connectors.message import MessageSource
+from triplewire.gates.connectors.message import KeyLookup, MessageSource
 from triplewire.gates.connectors.outputs.sink import OutputSink
 from triplewire.gates.connectors.post import read_secret_hash
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
@@ -45,8 +45,12 @@ def check_source(path: str, config: InputConfig) -> None:
         if config.secret:
             read_secret_hash(path, config)
         return
+    module = _import_module_of(path, config.kind)
+    if config.kind is KAFKA:
+        module.check_source(path, config)
+        return
     with contextlib.closing(InputConnectorStateFile(None, config.in_flight, None, config.client_id)) as state:
-        create_source(path, config, state)
+        module.create_source(path, config, state)
 
 
 def create_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
@@ -55,9 +59,11 @@ def create_sink(path: str, source: str, config: OutputConfig, transactional_id: 
     return sink
 
 
-def create_source(path: str, config: InputConfig, state: InputConnectorStateFile) -> MessageSource:
+def create_source(path: str, config: InputConfig, state: InputConnectorStateFile, keys: KeyLookup) -> MessageSource:
     """Create an input's source without connecting. Raise `ConfigError` if a file or a library is missing."""
-    source: MessageSource = _import_module_of(path, config.kind).create_source(path, config, state)
+    create = _import_module_of(path, config.kind).create_source
+    # Only Kafka can be read from any position, so only its source has a use for the keys.
+    source: MessageSource = create(path, config, state, keys) if config.kind is KAFKA else create(path, config, state)
     return source
 
 

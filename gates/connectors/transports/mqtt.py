@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
+import logging
+import math
 import re
+import secrets
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from urllib.parse import quote
 
 import aiomqtt
@@ -16,6 +21,7 @@ from paho.mqtt.reasoncodes import ReasonCode
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.errors import StoreError
 from triplewire.broker.outbound.server_login import load_tls_context, read_password
 from triplewire.clients.mqtt.client import MqttClient, MqttConnectionFactory
 from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
@@ -25,6 +31,8 @@ from triplewire.gates.connectors.events import EVENT_BODY_MEDIA_TYPE, OutputEven
 from triplewire.gates.connectors.message import Backlog, InputMessage, SourceUnavailable
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError, EventRejectedError, EventTooLargeError
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+
+log = logging.getLogger("triplewire.gates.connectors")
 
 # A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
 _FORBIDDEN_CHARACTERS = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
@@ -42,6 +50,7 @@ _GENERIC_ERROR_REASON_CODES = {0x80, 0x81, 0x82, 0x83}
 _ALWAYS_ACCEPTED_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
 _MAX_MESSAGES_PER_RECEIVE = 256
 _POLL_TIMEOUT_S = 1.0
+_MAX_KEEP_ALIVE_S = 60
 _PERSISTENT_SESSION_EXPIRY_S = 7 * 24 * 3600
 _TRANSIENT_SESSION_EXPIRY_S = 60
 
@@ -66,7 +75,11 @@ class MqttSink:
         self._cloud_event_source = cloud_event_source
         self._address = address
         self._config = config
-        settings = replace(_connection_settings(path, config, address), client_id="", session_expiry_s=0)
+        # The default is not stored, so that a copy of the broker cannot take the connection away.
+        client_id = f"triplewire-{secrets.token_hex(6)}"
+        settings = replace(
+            _connection_settings(path, config, address), client_id=client_id, session_expiry_s=0, clean_session=True
+        )
         self._connection_factory = MqttConnectionFactory(settings, config.timeout_s)
         self._client: MqttClient | None = None
         self._send_singly_through_sequence = -1  # events up to this sequence number are sent one at a time
@@ -211,14 +224,20 @@ class MqttSource:
             session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if is_resumable else _TRANSIENT_SESSION_EXPIRY_S,
             clean_session=not is_resumable,
         )
+        self._path = path
         self._address = address
         self._state_file = state_file
+        self._is_resumable = is_resumable
+        self._recorded_drop_count = 0
+        self._recorded_lost_session_count = 0
+        self._has_warned_of_qos0 = False
         stale_topics, self._is_subscription_confirmed = state_file.record_pending_mqtt_subscription(address.topic)
         self._mqtt_connection = ReconnectingMqttSubscriber(
             settings,
             ClientSettings(timeout_s=config.timeout_s),
             stale_topics=stale_topics,
             is_subscribed=self._is_subscription_confirmed,
+            has_session=state_file.has_had_mqtt_session(),
             watches_server_queue=True,
         )
         self._connection_task: asyncio.Task[None] | None = None
@@ -227,9 +246,7 @@ class MqttSource:
         """Return the queued MQTT messages, waiting briefly if there are none. The first call starts the connection."""
         if self._connection_task is None:
             self._connection_task = asyncio.create_task(self._mqtt_connection.run())
-        if self._mqtt_connection.is_subscribed and not self._is_subscription_confirmed:
-            await self._state_file.call(self._state_file.confirm_mqtt_subscription, self._address.topic)
-            self._is_subscription_confirmed = True
+        await self._update_state()
         queue = self._mqtt_connection.received_message_queue
         received = []
         if queue.empty():
@@ -250,6 +267,7 @@ class MqttSource:
             raise SourceUnavailable(f"{self._address.display_url}: {error}")
         while len(received) < _MAX_MESSAGES_PER_RECEIVE and not queue.empty():
             received.append(queue.get_nowait())
+        self._warn_of_qos0(received)
         return [_convert_mqtt_message(message) for message in received]
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
@@ -269,16 +287,59 @@ class MqttSource:
         return self._mqtt_connection.dropped_qos0_message_count
 
     @property
+    def has_caught_up(self) -> bool:
+        """Whether all messages that waited in the session at the first connection have been acknowledged."""
+        return self._mqtt_connection.has_caught_up
+
+    @property
     def backlog(self) -> Backlog:
         """The messages in the receive queue, and whether more wait at the MQTT server."""
-        holding_since = self._mqtt_connection.server_holding_since
-        return Backlog(self._mqtt_connection.received_message_queue.qsize(), holding_since, holding_since is not None)
+        link = self._mqtt_connection
+        holding_since = link.server_holding_since
+        volatile_count = link.unprocessed_qos0_count if self._is_resumable else link.unprocessed_count
+        return Backlog(link.received_message_queue.qsize(), holding_since, holding_since is not None, volatile_count)
 
     async def close(self) -> None:
-        """Stop the task that maintains the MQTT connection."""
+        """Stop the task that maintains the MQTT connection, and record the messages that are lost with it."""
         if self._connection_task is not None:
             self._connection_task.cancel()
             await asyncio.gather(self._connection_task, return_exceptions=True)
+        # If the disk is full, the log still has the losses.
+        with contextlib.suppress(StoreError):
+            await self._update_state()
+        if count := self.backlog.volatile_count:
+            cause = "they had QoS 0" if self._is_resumable else "the input has no stored state"
+            description = f"a stop has dropped {count} waiting messages, which do not come again because {cause}"
+            with contextlib.suppress(StoreError):
+                await self._state_file.call(self._state_file.losses.record_at_stop, self._path, description, count)
+
+    async def _update_state(self) -> None:
+        """Write the connection's new losses and its confirmed subscription to the state file."""
+        link, state = self._mqtt_connection, self._state_file
+        if (count := self.dropped_message_count) > self._recorded_drop_count:
+            self._recorded_drop_count = count
+            description = f"{count} messages with QoS 0 were dropped because in_flight messages were waiting"
+            await state.call(partial(state.losses.record, self._path, description, is_ongoing=True))
+        if link.lost_session_count > self._recorded_lost_session_count:
+            self._recorded_lost_session_count = link.lost_session_count
+            description = (
+                f"{self._address.display_url} no longer had the input's session, "
+                "so any messages that were published while the input was disconnected are lost"
+            )
+            await state.call(state.losses.record, self._path, description)
+        if link.is_subscribed and not self._is_subscription_confirmed:
+            await state.call(state.confirm_mqtt_subscription, self._address.topic)
+            self._is_subscription_confirmed = True
+
+    def _warn_of_qos0(self, messages: Sequence[MqttMessage]) -> None:
+        if self._has_warned_of_qos0 or not self._is_resumable or all(message.qos for message in messages):
+            return
+        self._has_warned_of_qos0 = True
+        log.warning(
+            "%s gets messages with QoS 0, which are lost while it is stopped; "
+            "publish with QoS 1, or set `upgrade_outgoing_qos true` in mosquitto.conf",
+            self._path,
+        )
 
 
 def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddress) -> MqttSettings:
@@ -299,6 +360,7 @@ def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddre
         username=address.user or None,
         password_file=config.secret or None,
         tls=tls,
+        keep_alive_s=math.ceil(min(config.timeout_s, _MAX_KEEP_ALIVE_S)),
         protocol_version=config.mqtt_version,
     )
 

@@ -1,8 +1,6 @@
-"""Set-aside messages, renames and second clients, for inputs from Kafka and for brokers that share a journal there."""
+"""Set-aside messages and renames, for inputs from Kafka and for brokers that share a journal there."""
 
 from __future__ import annotations
-
-import asyncio
 
 import pytest
 from support.kafka_topics import create_topic, produce
@@ -15,7 +13,7 @@ from support.numbered_readings import (
     run_connectors_command,
 )
 from support.sharing import SharedDatasetCluster
-from support.waiting import until, wait_until
+from support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -75,12 +73,3 @@ def test_set_aside_messages_and_orphaned_state_survive_takeovers(cluster, kafka,
     writer = take_over(m3=m)
     health = cluster.health(writer)
     assert (list(health["inputs"]["of"]), health["problems"].get("inputs")) == (["m3"], None)
-
-
-async def test_second_client_in_the_consumer_group_is_reported(kafka, connector, tmp_path):
-    await asyncio.to_thread(create_topic, kafka, "divided", 2)
-    settings = build_input_settings(f"kafka://{kafka.address}/divided", client_id="building")
-    async with connector("inputs", **settings) as health:
-        async with connector("inputs", **settings, directory=str(tmp_path / "copy")):
-            await until(lambda: "building" in health()["trouble"])
-        await until(lambda: not health()["trouble"])

@@ -12,6 +12,7 @@ from triplewire.gates.connectors.events import QueryResultsChange
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
+from triplewire.gates.connectors.state.positions import PartitionPosition
 
 
 class ImmediateSession:
@@ -66,7 +67,10 @@ def test_reused_delivery_id_replaces_its_shared_key():
     assert InputConnectorStateFile(None, session=session).assign_idempotency_keys([redelivered])[0].text == key.text
 
 
-def test_key_of_one_partition_does_not_stand_for_the_messages_of_another():
-    messages = [InputMessage("t", b"", None, delivery_id=str(number), partition=number) for number in (0, 1)]
-    first, second = InputConnectorStateFile(None).assign_idempotency_keys(messages)
-    assert first.text.partition(":")[0] != second.text.partition(":")[0]
+def test_position_is_shared_together_with_the_next_keys():
+    session, position = ImmediateSession(), PartitionPosition.start_at("cluster", "id", 7)
+    state = InputConnectorStateFile(None, session=session)
+    state.positions.update("t", [(0, position)], is_durable=False)
+    assert InputConnectorStateFile(None, session=session).positions.read("t") == {}
+    state.assign_idempotency_keys([InputMessage("t", b"", None, delivery_id="1")])
+    assert InputConnectorStateFile(None, session=session).positions.read("t") == {0: position}

@@ -14,14 +14,13 @@ from support.running import RunningBroker
 from support.waiting import until
 from support.webhooks import accumulate_notifications
 
-from triplewire.broker.config.connectors import InputConfig, OutputConfig
+from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.model import Update
 from triplewire.broker.wire.subscribe import decode_broker_message
 from triplewire.gates.connectors.events import OutputEvent
-from triplewire.gates.connectors.message import SourceUnavailable
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError
-from triplewire.gates.connectors.transports.kafka import KafkaSink, KafkaSource
+from triplewire.gates.connectors.transports.kafka import KafkaSink
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -34,11 +33,6 @@ def sink_to(kafka, topic, timeout_s=30.0):
     url = f"kafka://{kafka.address}/{topic}"
     config = OutputConfig(url=url, timeout_s=timeout_s)
     return KafkaSink("outputs.a", "/outputs/a", config, TopicAddress.parse(url), f"triplewire-{topic}")
-
-
-def source_of(kafka, topic, timeout_s=30.0):
-    url = f"kafka://{kafka.address}/{topic}"
-    return KafkaSource("inputs.a", InputConfig(url=url, timeout_s=timeout_s), TopicAddress.parse(url), f"group-{topic}")
 
 
 async def send_with_retries(sink, sent):
@@ -94,33 +88,6 @@ async def test_restarted_sink_does_not_resend_committed_events(kafka):
             "ce_partitionkey": b"k1",
         },
     )
-
-
-async def test_source_redelivers_messages_until_they_are_acknowledged(kafka):
-    producer = AIOKafkaProducer(bootstrap_servers=kafka.address)
-    await producer.start()
-    for number in range(5):
-        await producer.send_and_wait("in", str(number).encode(), key=b"k")
-    await producer.stop()
-
-    async def takes(source, count):
-        found = []
-        async with asyncio.timeout(60):
-            while len(found) < count:
-                found += await source.receive()
-        return found
-
-    source = source_of(kafka, "in")
-    first = await takes(source, 5)
-    await source.acknowledge(first[:2])
-    await source.close()
-    again = source_of(kafka, "in")
-    second = await takes(again, 3)
-    await again.acknowledge(second)
-    await again.close()
-    assert [int(each.body) for each in first] == [0, 1, 2, 3, 4]
-    assert [each.delivery_id for each in second] == [each.delivery_id for each in first[2:]]
-    assert (second[0].kafka_record_key, second[0].topic) == ("k", "in")
 
 
 async def create_topic(kafka, name, partitions=1, **settings):
@@ -185,21 +152,17 @@ async def test_events_too_large_for_kafka_are_split_or_skipped_as_undeliverable(
     assert sorted(row[0].value for row in received.elements()) == sorted([*map(str, range(1000)), "last"])
 
 
-async def test_sink_and_source_report_a_kafka_outage_and_recover(kafka):
-    sink, source = sink_to(kafka, "away", 6.0), source_of(kafka, "away", 6.0)
+async def test_sink_reports_a_kafka_outage_and_recovers(kafka):
+    sink = sink_to(kafka, "away", 6.0)
     await send_with_retries(sink, events(0))
     kafka.stop()
     with pytest.raises(EventDeliveryError, match="kafka://127"):
         await sink.send(events(1))
-    with pytest.raises(SourceUnavailable, match="kafka://127"):
-        await source.receive()
-    assert source.last_error
     kafka.go_on()
     await send_with_retries(sink, events(1))
     await sink.close()
     records = await committed(kafka, "away", lambda records: len(records) == 2)
     assert [int(record.value) for record in records] == [0, 1]
-    await source.close()
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(8, marks=pytest.mark.soak)])

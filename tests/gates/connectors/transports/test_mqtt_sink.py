@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from types import SimpleNamespace
+
 import aiomqtt
 import pytest
 
@@ -77,3 +80,46 @@ async def test_sink_reconnects_after_a_server_outage(mosquitto):
     mosquitto.start()
     assert len(await collect_messages(mosquitto, 1, sink.send(events(1)))) == 1
     await sink.close()
+
+
+@pytest.mark.parametrize("mqtt_version", ["5", "3.1.1"])
+async def test_sink_connects_to_a_server_that_requires_a_client_id(mosquitto_with, mqtt_version):
+    mosquitto = mosquitto_with("allow_zero_length_clientid false")
+    sink = sink_to(mosquitto, mqtt_version=mqtt_version)
+    await sink.send(events(1))
+    await sink.close()
+
+
+async def test_sink_respects_the_receive_maximum_of_the_server():
+    """Mosquitto acknowledges at once, so this server holds its acknowledgments back until nothing more arrives."""
+    window_sizes = []
+
+    async def read_packet(reader):
+        kind, length, shift = (await reader.readexactly(1))[0] >> 4, 0, 0
+        while True:
+            (byte,) = await reader.readexactly(1)
+            length |= (byte & 0x7F) << shift
+            shift += 7
+            if byte < 0x80:
+                return kind, await reader.readexactly(length)
+
+    async def serve(reader, writer):
+        await read_packet(reader)
+        writer.write(b"\x20\x06\x00\x00\x03\x21\x00\x03")  # CONNACK with a Receive Maximum of 3
+        packet_ids = []
+        while sum(window_sizes) < 9:
+            try:
+                _, body = await asyncio.wait_for(read_packet(reader), 0.05 if packet_ids else None)
+                packet_ids.append(body[2 + len("changes/all") :][:2])
+            except TimeoutError:
+                window_sizes.append(len(packet_ids))
+                writer.write(b"".join(b"\x40\x02" + packet_id for packet_id in packet_ids))
+                packet_ids.clear()
+        await reader.read()
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        sink = sink_to(SimpleNamespace(port=server.sockets[0].getsockname()[1]))
+        await sink.send(events(9))
+        await sink.close()
+    assert max(window_sizes) <= 3
