@@ -12,15 +12,15 @@ import time
 from contextlib import ExitStack, closing
 
 import pytest
-from bench.measured_broker import MeasuredBroker, list_executables
+from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
 from support.applications import Mosquitto
 from support.cutting_proxy import CuttingProxy
 from support.kafka import RunningKafka
-from support.numbered_readings import build_input_settings, format_overrides, publish_readings
+from support.numbered_readings import build_input_settings, format_overrides
 from support.waiting import wait_until
 
 ROUND_TRIP_S = 0.002
-MESSAGES_PER_ROUND = 1000
+MESSAGES_PER_ROUND = 500
 ROUNDS = 3
 
 
@@ -28,12 +28,13 @@ def count_taken(broker):
     return json.loads(broker.get("/health"))["inputs"]["taken"]
 
 
-def measure_rate(broker, mosquitto):
+def measure_rate(broker, publisher):
     expected_count = count_taken(broker) + MESSAGES_PER_ROUND
     started_at = time.monotonic()
-    publish_readings(mosquitto, range(MESSAGES_PER_ROUND), broker.name)
+    for number in range(MESSAGES_PER_ROUND):
+        publisher.publish(broker.name, str(number), qos=1)
     while count_taken(broker) < expected_count:
-        time.sleep(0.02)
+        time.sleep(0.05)
     return MESSAGES_PER_ROUND / (time.monotonic() - started_at)
 
 
@@ -44,7 +45,7 @@ def measure_rates(folder, proxy_address, kafka_ports):
         kafka = RunningKafka.start(folder / "kafka", overrides=listeners)
         stack.callback(kafka.stop)
         kafka_ports.append(int(kafka.address.rpartition(":")[2]))
-        mosquitto = Mosquitto(folder)
+        mosquitto = Mosquitto(folder, "set_tcp_nodelay true")
         stack.callback(mosquitto.stop)
         brokers = []
         for name, executable in list_executables().items():
@@ -53,7 +54,8 @@ def measure_rates(folder, proxy_address, kafka_ports):
             broker = MeasuredBroker(name, executable, [f"--set={setting}" for setting in settings])
             brokers.append(stack.enter_context(closing(broker)))
         wait_until(lambda: mosquitto.log.read_text().count("SUBACK") >= len(brokers), 120)
-        rounds = [[measure_rate(broker, mosquitto) for broker in brokers] for _ in range(ROUNDS)]
+        publisher = stack.enter_context(connect_publisher(mosquitto.port))
+        rounds = [[measure_rate(broker, publisher) for broker in brokers] for _ in range(ROUNDS)]
         return dict(zip(list_executables(), map(statistics.median, zip(*rounds, strict=True)), strict=True))
 
 
