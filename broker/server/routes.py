@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import astuple
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ from triplewire.broker.replication import passwords, restricted_writes
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
+from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
 from triplewire.broker.wire.reload import RELOAD_URL_PATH
 from triplewire.gates import journal_feed
 from triplewire.gates.http import echo
@@ -21,6 +23,7 @@ from triplewire.gates.http.router import LazyApplication, Router
 from triplewire.gates.origins import create_cookie_policy
 from triplewire.gates.sparql import endpoint, explain, graph_store, prefixes, query, update
 from triplewire.gates.sparql.conditional import DigestReader
+from triplewire.gates.sparql.named_updates import NamedUpdateGate
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
@@ -28,6 +31,7 @@ from triplewire.gates.websocket.gate import WebSocketGate
 
 from .explain.query_explainer import QueryExplainer
 from .explain.text_explainer import explain_patterns, explain_removals
+from .parts.named_updates import NamedUpdatesPart
 from .parts.section_digests import SectionChanges
 from .query_analyzers import choose_query_analyzer
 from .streams.broker_streams import BrokerEventStreams
@@ -68,9 +72,7 @@ def create_in_process_gates(broker: Broker) -> HostedGates:
     for part in broker.applier.parts:
         part.add_in_process_routes(router)
     router.add_route(paths.query, query.QueryGate(broker.engine.scheduler, config.limits), query.METHODS, None)
-    update_gate = broker.gate_wrappers.add_tracing(
-        update.UpdateGate(broker.replication.write_executor, broker.replication.position)
-    )
+    update_gate = broker.gate_wrappers.add_tracing(_create_update_gate(broker))
     router.add_route(paths.update, update_gate, update.METHODS, None)
     websocket_gate = WebSocketGate(
         broker.engine.scheduler,
@@ -108,7 +110,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         logins=HttpLogins(authority, access_control.passwords, create_cookie_policy(config)),
     )
     query_gate = query.QueryGate(broker.engine.scheduler, config.limits)
-    update_gate = update.UpdateGate(broker.replication.write_executor, broker.replication.position)
+    update_gate = _create_update_gate(broker)
     store = broker.engine.embedded_store
     digests = None if store is None else DigestReader(store.dataset.graph_digests)
     union_default_graph = config.sparql.union_default_graph
@@ -150,11 +152,21 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     router.add_route(file_import.PREVIEW_URL_PATH, file_import.FilePreviewGate(), file_import.METHODS, Scope.UPDATE)
     router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
     router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY, also_admits=_ANY_CALLER)
-    router.add_route(paths.update, wrap(update_gate), update.METHODS, Scope.UPDATE, also_admits=_ANY_CALLER)
+    router.add_route(paths.update, wrap(update_gate), update.METHODS, None, also_admits=_ANY_CALLER)
+    if NAMED_UPDATES_URL_PATH not in astuple(paths):  # otherwise the operator has assigned it to another endpoint
+        named_gate = wrap(NamedUpdateGate(update_gate))
+        router.add_route(
+            NAMED_UPDATES_URL_PATH, named_gate, update.METHODS, None, with_subpaths=True, also_admits=_ANY_CALLER
+        )
     for path in (paths.sparql, paths.query) if paths.query == paths.update else (paths.sparql,):
         endpoint_gate = endpoint.QueryAndUpdateGate(query_gate, update_gate, create_graph_gate(path.rstrip("/")))
         router.add_route(path, wrap(endpoint_gate), endpoint.METHODS, None, also_admits=_ANY_CALLER)
     return router
+
+
+def _create_update_gate(broker: Broker) -> update.UpdateGate:
+    part = next(part for part in broker.applier.parts if isinstance(part, NamedUpdatesPart))
+    return update.UpdateGate(broker.replication.write_executor, broker.replication.position, part.named_updates)
 
 
 def _add_replication_routes(

@@ -51,13 +51,13 @@ class FastPathOperation(NamedTuple):
     It is built from a request's URL and headers, and reused for all requests that repeat them.
 
     Attributes:
-        required_token_scope: The scope that the client needs.
+        required_token_scope: The scope that the client needs, or None if the function checks that.
         execute_request_body: Takes the request body, the client's access, and whether the request may be queued for the
             core thread. Returns the reply, or None, without having changed any data, if the request needs the general
             path. Exceptions become error responses.
     """
 
-    required_token_scope: Scope
+    required_token_scope: Scope | None
     execute_request_body: Callable[
         [bytes, Access, bool], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
     ]
@@ -98,9 +98,7 @@ class AuthorizingFastPathHandler:
         """Serve `operation` to the clients that `find_access` knows. `route_scope` is the path's scope, if any."""
         self._request = request
         self._find_access = find_access
-        self._required_token_scopes = frozenset(
-            {operation.required_token_scope, route_scope or operation.required_token_scope}
-        )
+        self._required_token_scopes = frozenset(filter(None, (operation.required_token_scope, route_scope)))
         self._execute_request_body = operation.execute_request_body
         self._is_sparql_query = operation.required_token_scope is Scope.QUERY
         self._quotas = quotas

@@ -195,7 +195,7 @@ class Router:
 
     def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
         """Return a handler that serves requests with this URL and headers without ASGI, or None if none can."""
-        route = self._routes.get(scope["path"])
+        route = self._find_route(scope["path"])
         if route is None or route.create_fast_path_operation is None:
             return None
         request = HttpRequest(

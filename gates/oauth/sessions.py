@@ -179,6 +179,7 @@ class SessionEndpoints:
                 "client_id": client_id,
                 "role": None if role is None else role.value,
                 "writable_graphs": None if rights.writable_graphs is None else sorted(rights.writable_graphs),
+                "runnable_updates": None if rights.runnable_updates is None else sorted(rights.runnable_updates),
             }
         )
 

@@ -202,9 +202,10 @@ class UpdateGate:
                 fingerprint = _fingerprint(write)
             update = key.attach_to_write_request(update, request.client_access, fingerprint)
         started_at = time.perf_counter()
+        # The right to run an update is no right to start a load, for which retention waits.
+        is_bulk = request.is_low_priority and Scope.UPDATE in request.client_access.scopes
         try:
-            # The right to run an update is no right to start a load, for which retention waits.
-            updated = await self._write_executor.submit(update, bulk=request.is_low_priority and not update.is_trusted)
+            updated = await self._write_executor.submit(update, bulk=is_bulk)
         except BrokerError as error:
             raise_without_description(error, update)
             raise

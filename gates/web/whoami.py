@@ -38,6 +38,7 @@ class WhoamiGate:
             "groups": access.groups,
             "scopes": sorted(scope.value for scope in access.scopes),
             "writable_graphs": _sort_names(access.rights.writable_graphs),
+            "runnable_updates": _sort_names(access.rights.runnable_updates),
             # The stream port does not know a host application's users.
             "streams": [] if authenticated_by == "application" else _sort_names(access.rights.consumable_streams),
         }

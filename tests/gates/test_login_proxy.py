@@ -65,6 +65,7 @@ def test_whoami_describes_the_client_and_who_authenticated_it(secured, proxied):
         "groups": ["editors"],
         "scopes": ["query", "subscribe", "update"],
         "writable_graphs": ["", "urn:g"],
+        "runnable_updates": [],
         "streams": [],
     }
     assert response.headers["Cache-Control"] == "no-store"

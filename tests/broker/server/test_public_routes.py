@@ -50,8 +50,9 @@ OPEN_PATHS = re.compile(
 )
 # Their handlers check the caller themselves, after FastAPI has checked the method.
 SELF_CHECKING_PATHS = {"/streams", "/reload", "/oauth/invitations"}
-PASSWORD_PATHS = {"/query", "/update", "/sparql", "/rdf-graph-store"}
-ANONYMOUS_PATHS = PASSWORD_PATHS - {"/update"} | {"/subscribe", "/history", "/whoami", "/prefixes", "/explain/patterns"}
+PASSWORD_PATHS = {"/query", "/update", "/updates", "/sparql", "/rdf-graph-store"}
+ANONYMOUS_PATHS = PASSWORD_PATHS - {"/update", "/updates"}
+ANONYMOUS_PATHS |= {"/subscribe", "/history", "/whoami", "/prefixes", "/explain/patterns"}
 
 
 @pytest.fixture
