@@ -5,7 +5,8 @@
 Events are collected for `buffering_s` and sent as one chunk. The response acknowledges all events of the POST, which
 ends after `post_items`, `post_bytes` or `post_s`, or on `flush`. Until then the publisher retains the events. If no
 response arrives, it sends them again with the same IDs, and the server drops those that it already has. So no
-event is lost, and none is duplicated while its ID is in the server's history.
+event is lost, and none is duplicated while the server remembers its ID. The default of `post_items` is therefore
+well below the number of IDs that any server remembers by default.
 """
 
 from __future__ import annotations
@@ -177,18 +178,30 @@ class AsyncContinuousPublisher(AsyncClosing):
     async def close(self, timeout_s: float | None = None) -> None:
         """Wait until the server has acknowledged all events, and stop. Events still pending at `timeout_s` are dropped.
 
-        The default timeout is `settings.timeout_s`.
+        By default, this waits for as long as the server acknowledges some events every `settings.timeout_s`.
 
         Raises:
             BrokerRefused: The server rejected a request.
             ConnectionLost: The timeout expired.
         """
         try:
-            await self.flush(self._settings.timeout_s if timeout_s is None else timeout_s)
+            if timeout_s is None:
+                await self._flush_while_progressing()
+            else:
+                await self.flush(timeout_s)
         finally:
             if self._sender_task is not None:
                 self._sender_task.cancel()
                 await asyncio.wait([self._sender_task])
+
+    async def _flush_while_progressing(self) -> None:
+        while True:
+            acknowledged_count = self._send_buffer.acknowledged_event_count
+            try:
+                return await self.flush(self._settings.timeout_s)
+            except ConnectionLost:
+                if self._send_buffer.acknowledged_event_count == acknowledged_count:
+                    raise
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         async with self._send_progress_condition:

@@ -1,7 +1,7 @@
 """Stream publishers: the blocking `StreamPublisher`, and `AsyncStreamPublisher` for asyncio.
 
 The server responds when it has accepted the events, before consumers receive them. It accepts all events of a POST or
-none, and drops IDs that are already in its history, so a POST whose response was lost can be repeated.
+none, and drops the recent events that it already has, so a POST whose response was lost can be repeated.
 `continuous.py` sends many small events without waiting for each response.
 """
 
@@ -13,6 +13,8 @@ from contextlib import suppress
 
 import httpx
 
+from triplewire.broker.errors import QueryTooComplex
+from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
@@ -57,23 +59,30 @@ class PublishRequestFlows(HttpRequestFlows):
         """
         duplicate_count = 0
         for batch in split_into_batches(events, self._max_events_per_post, self._max_bytes_per_post):
-            reply = yield from self.request_or_raise(self._build_request(url, batch), _ACCEPT_HEADER)
-            with suppress(ValueError):
-                duplicate_count += int(reply.headers.get(_DUPLICATES_HEADER, "0"))
+            for body in _encode_json_bodies(batch) if self._sends_json else [b"".join(map(encode_event, batch))]:
+                reply = yield from self.request_or_raise(self._build_request(url, body), _ACCEPT_HEADER)
+                with suppress(ValueError):
+                    duplicate_count += int(reply.headers.get(_DUPLICATES_HEADER, "0"))
         return duplicate_count
 
-    def _build_request(self, url: str, events: Sequence[Item]) -> HttpRequestStep:
-        if self._sends_json:
-            body = encode_events_as_json_array(events)
-            media_type = "application/json"
-        else:
-            body = b"".join(map(encode_event, events))
-            media_type = EVENT_MEDIA_TYPE
-        headers = {"content-type": media_type}
+    def _build_request(self, url: str, body: bytes) -> HttpRequestStep:
+        headers = {"content-type": "application/json" if self._sends_json else EVENT_MEDIA_TYPE}
         if self._uses_gzip:
             body = gzip.compress(body, 6, mtime=0)
             headers["content-encoding"] = "gzip"
         return HttpRequestStep("POST", url, (), headers, body, is_safe_to_retry=True)
+
+
+def _encode_json_bodies(events: Sequence[Item]) -> list[bytes]:
+    """Encode events as one JSON array, or as several if a server would refuse to parse so many tokens at once."""
+    body = encode_events_as_json_array(events)
+    if len(events) > 1:
+        try:
+            parse_untrusted_json(body.decode())
+        except QueryTooComplex:
+            middle = len(events) // 2
+            return _encode_json_bodies(events[:middle]) + _encode_json_bodies(events[middle:])
+    return [body]
 
 
 def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) -> Iterator[list[Item]]:
@@ -132,7 +141,7 @@ class StreamPublisher(Closing):
         Raises:
             BrokerRefused: The server rejected a request. Earlier requests were accepted.
             ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
-                Publishing them again is harmless while their IDs are in the server's replay buffer.
+                Publishing them again is harmless while the server remembers their IDs.
         """
         return self._driver.run_flow(self._publish_request_flows.publish(self._url, items))
 

@@ -22,7 +22,8 @@ class StreamSettings(ClientSettings):
         region: The consumer's region, so that a tracker chooses a nearby relay.
         tracker_s: Timeout for the response of a tracker, or of a relay that it chose.
         trusted_redirects: Additional servers (`https://host:port`) that may receive the token after a redirect.
-        post_items: Maximum number of events in one POST.
+        post_items: Maximum number of events in one POST. A retry repeats them all, so the server must remember
+            that many IDs.
         post_bytes: Maximum size of the events in one POST. A single larger event is still sent.
         post_s: Maximum duration of a continuous publisher's POST.
         buffering_s: Time for which a continuous publisher collects events for one chunk.
@@ -35,7 +36,7 @@ class StreamSettings(ClientSettings):
     region: str = ""
     tracker_s: float = 5.0
     trusted_redirects: tuple[str, ...] = ()
-    post_items: int = 10_000
+    post_items: int = 1000
     post_bytes: int = 8 * 1024 * 1024
     post_s: float = 10.0
     buffering_s: float = 0.05

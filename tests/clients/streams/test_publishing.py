@@ -5,8 +5,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import BrokerRefused
-from triplewire.broker.wire.items import encode_event
+from triplewire.broker.wire.event_json import decode_json_events
+from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, encode_event
 from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, SleepStep
 from triplewire.clients.streams import Item, StreamSettings
 from triplewire.clients.streams.publisher import PublishRequestFlows, split_into_batches
@@ -32,6 +34,20 @@ def test_as_json_sends_a_json_array(item):
 
     assert call.headers["content-type"] == "application/json"
     assert [each["Event-Id"] for each in json.loads(call.body)] == ["e1"]
+
+
+def test_json_requests_stay_within_the_token_limit_of_the_server():
+    events = [Item(f"e{number}", "us", "application/json", json.dumps([0] * 200).encode()) for number in range(300)]
+    sending = flow(*events, as_json=True)
+    received = decode_json_events(next(sending).body, PUBLISHED_EVENT_SIZE_LIMITS)
+    received += decode_json_events(sending.send(HttpReply(200)).body, PUBLISHED_EVENT_SIZE_LIMITS)
+
+    assert [event.event_id for event in received] == [event.event_id for event in events]
+
+
+def test_default_request_is_well_below_what_a_default_replay_buffer_holds():
+    assert StreamSettings().post_items <= StreamConfig().max_history_events / 2
+    assert StreamSettings().post_bytes <= StreamConfig().history_bytes / 2
 
 
 def test_compressed_option_sends_gzip(item):
