@@ -88,6 +88,8 @@ class Update:
     An `is_trusted` update has its text from the settings. It may read and change every graph, but its sender learns
     only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
     text, but a `call`.
+
+    `is_internal` is as in `GraphStoreWrite`.
     """
 
     sparql: Final[str]
@@ -102,6 +104,7 @@ class Update:
     elements: Final[Elements | None] = field(default=None, compare=False, repr=False)
     is_trusted: Final[bool] = False
     call: Final[NamedCall | None] = None
+    is_internal: Final[bool] = False
 
     @property
     def planning_rights(self) -> Rights:

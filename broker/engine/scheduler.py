@@ -126,7 +126,9 @@ class Scheduler:
             BrokerError: The core rejected the request, or the broker is shutting down.
         """
         if not self.write_admission.is_open and isinstance(request, Update | GraphStoreWrite | HistoryEditRequest):
-            await self.write_admission.admit(is_internal=isinstance(request, GraphStoreWrite) and request.is_internal)
+            await self.write_admission.admit(
+                is_internal=not isinstance(request, HistoryEditRequest) and request.is_internal
+            )
         self._raise_if_closing()
         self._write_queue.check_capacity(request)
         if isinstance(request, SubscribeRequest):

@@ -103,7 +103,7 @@ def to_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
     Raises:
         RequestError: A document is malformed, is nested deeper than `max_depth`, or names a graph by a blank node.
     """
-    quads = chain.from_iterable(_parse_quads(document, base, max_depth) for document in documents)
+    quads = chain.from_iterable(parse_quads(document, base, max_depth) for document in documents)
     return join_in_chunks(_serialize_in_chunks(_reject_blank_graph_names(quads), RdfFormat.N_QUADS))
 
 
@@ -131,17 +131,22 @@ def _reject_blank_graph_names(quads: Iterable[Quad]) -> Iterator[Quad]:
 
 
 def _parse_triples(document: RdfDocument, base: str, max_depth: int) -> Iterator[Triple]:
-    for quad in _parse_quads(document, base, max_depth):
+    for quad in parse_quads(document, base, max_depth):
         if not isinstance(quad.graph_name, DefaultGraph):
             raise MalformedRequest("the document has named graphs; one graph's triples are expected")
         yield quad.triple
 
 
-def _parse_quads(document: RdfDocument, base: str, max_depth: int) -> Iterator[Quad]:
+def parse_quads(document: RdfDocument, base: str, max_depth: int, *, rename_blank_nodes: bool = True) -> Iterator[Quad]:
+    """Yield the quads of an RDF document.
+
+    Raises:
+        RequestError: The document is malformed, or nested deeper than `max_depth`.
+    """
     try:
         data = transcode_to_utf8(document.data)
         check_rdf_nesting_depth(data, document.format, max_depth)
-        quads = pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
+        quads = pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=rename_blank_nodes)
         first_quads = list(islice(quads, 1))
         if not first_quads and is_plain_json(data, document.format):
             raise RequestError(NO_RDF_IN_JSON, code="parsing failed")

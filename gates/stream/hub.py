@@ -11,6 +11,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config, StreamConfig
@@ -22,14 +23,17 @@ from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
+from triplewire.gates.stream.sources.checkpoint import ReaderCheckpoint
 from triplewire.gates.stream.sources.join import MergedStreamsSource
+from triplewire.gates.stream.sources.reader import HistoryReader
 from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
-from triplewire.gates.stream.sources.store_sink import StoredEventsCheckpoint, StoreSink
+from triplewire.gates.stream.sources.store_sink import StoreSink
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
 from .source_graphs import QueryGraphLister, add_earlier_source_graphs, find_source_graphs
 from .stream import (
+    STREAMS_FOLDER,
     Stream,
     configured_heartbeat_interval_s,
     ensure_stream_folder,
@@ -43,7 +47,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_SHUTDOWN_DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
+_SHUTDOWN_DRAIN_TIMEOUT_S = 5.0  # at shutdown, without any progress in forwarding or storing the last events
 _STORING_POLL_INTERVAL_S = 0.01
 # Not allowed at run time: these access the broker's machine, or would have to survive a restart.
 _SETTINGS_FORBIDDEN_AT_RUNTIME = ("keep", "jsap", "python", "credentials", "ca")
@@ -60,6 +64,13 @@ class _ManagedStream:
     event_source_task: asyncio.Task[None] | None = None
     store_sink_task: asyncio.Task[None] | None = None
     is_closing: bool = False
+
+    def list_readers(self) -> list[HistoryReader]:
+        """Return the readers by which the stream copies other streams' events, and stores its own."""
+        readers = [*self.event_source.readers] if isinstance(self.event_source, MergedStreamsSource) else []
+        if self.store_sink is not None:
+            readers.append(self.store_sink.reader)
+        return readers
 
 
 class StreamHub:
@@ -107,6 +118,9 @@ class StreamHub:
                 if all(other in self._streams_by_name for other in stream.of):
                     self._create_stream(name, stream)
                     del remaining[name]
+        # Only now, when the readers protect the events that they have not processed before the restart.
+        for managed in self._streams_by_name.values():
+            managed.stream.history.evict_entries_over_limits()
 
     def add_change_listener(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` when a stream is added or removed. Return a function that removes the listener."""
@@ -158,13 +172,13 @@ class StreamHub:
         self._stream_list_listeners.notify(None)
 
     async def finish_storing(self) -> None:
-        """Stop reading the streams of other servers, and wait until the store has all events so far."""
+        """Stop reading the streams of other servers, and wait until derived streams and the store have all events."""
         streams = list(self._streams_by_name.values())
         for managed in streams:
             if managed.stream.config.kind == "relay" and managed.event_source_task is not None:
                 managed.event_source_task.cancel()
-        sinks = [managed.store_sink for managed in streams if managed.store_sink is not None]
-        while any(sink.has_unstored_events() for sink in sinks):  # noqa: ASYNC110 - only for a stop
+        readers = [reader for managed in streams for reader in managed.list_readers()]
+        while any(reader.has_unread_events() for reader in readers):  # noqa: ASYNC110 - only for a stop
             await asyncio.sleep(_STORING_POLL_INTERVAL_S)
 
     async def finish_subscriptions(self) -> None:
@@ -187,7 +201,7 @@ class StreamHub:
         self._streams_by_name = {}
         for managed in streams.values():  # Derived streams come later, so they receive the last events.
             if isinstance(managed.event_source, MergedStreamsSource) and managed.event_source_task is not None:
-                await asyncio.wait([managed.event_source_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
+                await _wait_while_reading(managed.event_source_task, managed.list_readers())
             await _close_stream(managed)
         self.feeds_by_stream_name.clear()
 
@@ -207,12 +221,13 @@ class StreamHub:
         }
 
     def describe_first_failing_stream(self) -> str:
-        """Return "name: reason" for the first stream that cannot persist or fetch its events, or "" if none."""
+        """Return "name: reason" for the first stream that cannot persist, fetch or store its events, or ""."""
         for name, managed in self._streams_by_name.items():
             source = managed.event_source
             # Only a source that reads from outside the hub can be unavailable.
             source_error = "" if source is None or isinstance(source, MergedStreamsSource) else source.last_error
-            reason = managed.stream.history.last_persistence_error or source_error
+            store_problem = "" if managed.store_sink is None else managed.store_sink.problem
+            reason = managed.stream.history.last_persistence_error or store_problem or source_error
             if reason:
                 return f"{name}: {reason}"
         return ""
@@ -255,14 +270,7 @@ class StreamHub:
         managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
         target: Feed = stream
         if config.store_graph:
-            nesting = self._config.limits.nesting
-            checkpoint = None
-            if folder is not None:
-                owner = f"{stream.source_id} {config.store_graph}"
-                checkpoint = StoredEventsCheckpoint(folder / f"{name}.stored", owner, stream.history.last_event_number)
-            elif config.overlay and self._config.store.query_endpoint:
-                log.warning("%s: after a restart, events of other relays may be stored twice or not at all", name)
-            target = managed.store_sink = StoreSink(stream, config.store_graph, self._graph_writer, nesting, checkpoint)
+            target = managed.store_sink = self._create_store_sink(stream, folder)
             managed.store_sink_task = self._supervisor.start(f"storing the stream {name}", managed.store_sink.run)
             if config.kind == "publish":
                 managed.client_facing_feed = managed.store_sink
@@ -283,6 +291,36 @@ class StreamHub:
         self.feeds_by_stream_name[name] = managed.client_facing_feed
         log.info("opened stream %s (%s)", name, config.kind)
 
+    def _create_store_sink(self, stream: Stream, folder: Path | None) -> StoreSink:
+        graph = stream.config.store_graph
+        checkpoint = None
+        if folder is not None:
+            path = folder / f"{stream.name}.stored"
+            checkpoint = ReaderCheckpoint(path, f"{stream.source_id} {graph}", stream.history.last_event_number)
+        elif stream.config.overlay and self._config.store.query_endpoint:
+            log.warning("%s: after a restart, events of other relays may be stored twice or not at all", stream.name)
+        streams = [stream, *(managed.stream for managed in self._streams_by_name.values())]
+        published_ids = [each.source_id for each in streams if each.config.kind == "publish"]
+        nesting = self._config.limits.nesting
+        return StoreSink(stream, graph, self._graph_writer, nesting, checkpoint, published_stream_ids=published_ids)
+
+    def _open_input_reader(self, input_name: str, target: Feed) -> HistoryReader:
+        """Open the reader of a derived stream's input. If both streams are persistent, it continues after a restart."""
+        feed = self._streams_by_name[input_name].client_facing_feed
+        folder = ensure_stream_folder(self._config, target.config)
+        if folder is None or not feed.config.keep:
+            return HistoryReader(feed)
+        path = folder / f"{target.name}+{input_name}.copied"
+        last_number = feed.history.last_event_number
+        owner = f"{feed.source_id} {target.source_id}"
+        return HistoryReader(feed, ReaderCheckpoint(path, owner, last_number, default=last_number))
+
+    def _find_mirror_position_path(self, name: str, config: StreamConfig) -> Path | None:
+        """Return the file for a mirror's position, or None if the mirror has no data directory or ends at a stop."""
+        if not self._config.store.data or self._config.streams.get(name) is not config:
+            return None
+        return Path(self._config.store.data) / STREAMS_FOLDER / f"{name}.seen"
+
     def _build_event_source_factory(
         self, name: str, config: StreamConfig
     ) -> Callable[[Feed], MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None]:
@@ -297,13 +335,15 @@ class StreamHub:
             return lambda target: SparqlSubscriptionSource(target, query, self._scheduler, limits)
         if config.kind in {"join", "filter"}:
             event_filter = build_configured_filter(name, config, limits)
-            inputs = [self._streams_by_name[other].client_facing_feed for other in config.of]
-            return lambda target: MergedStreamsSource(target, inputs, event_filter)
+            return lambda target: MergedStreamsSource(
+                target, [self._open_input_reader(other, target) for other in dict.fromkeys(config.of)], event_filter
+            )
         if config.kind == "relay":
             from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url
 
             upstream_url(name, config)
-            return lambda target: RemoteStreamSource(target, self._config.paths)
+            position_path = self._find_mirror_position_path(name, config)
+            return lambda target: RemoteStreamSource(target, self._config.paths, position_path)
         return lambda _: None
 
 
@@ -315,16 +355,29 @@ async def _finish_subscription(managed: _ManagedStream) -> None:
         managed.event_source_task.cancel()  # it would subscribe again
 
 
+async def _wait_while_reading(task: asyncio.Task[None], readers: list[HistoryReader]) -> None:
+    """Wait for a task that works off the backlog of `readers`, for as long as they make progress."""
+    previous_numbers = None
+    while not task.done() and (numbers := [reader.last_read_event_number for reader in readers]) != previous_numbers:
+        previous_numbers = numbers
+        await asyncio.wait([task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
+
+
 async def _close_stream(managed: _ManagedStream) -> None:
     managed.stream.close()
     if managed.store_sink_task is not None:  # It ends by itself after storing everything.
-        await asyncio.wait([managed.store_sink_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
+        await _wait_while_reading(managed.store_sink_task, managed.list_readers())
     if managed.relay_replicated_feed is not None:
         await managed.relay_replicated_feed.close()
     tasks = [task for task in (managed.event_source_task, managed.store_sink_task) if task is not None]
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
+    for reader in managed.list_readers():
+        if reader.has_unread_events():
+            name, count = managed.stream.name, reader.unread_event_count
+            log.warning("%s has ended before it has copied or stored %d events of %s", name, count, reader.feed.name)
+        reader.close()
 
 
 def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
@@ -343,7 +396,7 @@ def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
         health |= {
             "stored": managed.store_sink.stored_event_count,
             "store_failed": managed.store_sink.failed_event_count,
-            "store_missed": managed.store_sink.missed_event_count,
+            "store_missed": managed.store_sink.failed_event_count,  # for the older of the two metrics
             "store_behind": managed.store_sink.unstored_event_count,
         }
     if managed.relay_replicated_feed is not None:
@@ -353,7 +406,7 @@ def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
         }
         health["not_carried"] = managed.relay_replicated_feed.unsent_event_count
     if isinstance(managed.event_source, MergedStreamsSource):
-        health["missed"] = managed.event_source.missed_event_count
+        health["missed"] = 0  # for programs that watch it
     elif managed.event_source is not None:
         health["trouble"] = managed.event_source.last_error
         if not isinstance(managed.event_source, SparqlSubscriptionSource):

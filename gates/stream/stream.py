@@ -19,7 +19,7 @@ from pathlib import Path
 from uuid import uuid4
 
 from triplewire.broker.config import Config, StreamConfig
-from triplewire.broker.errors import Forbidden, ShuttingDown
+from triplewire.broker.errors import Forbidden, Overloaded, ShuttingDown
 from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.items import (
@@ -29,6 +29,7 @@ from triplewire.broker.wire.items import (
     create_command_event,
     encode_event,
 )
+from triplewire.gates.stream.history.evicted import EvictedEvents
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.history.persistent import PersistentHistory
 
@@ -44,6 +45,10 @@ _RELAY_REACHABILITY_POLL_S = 1.0  # while heartbeats are suspended
 # Consumers are disconnected when heartbeats have been suspended for this many intervals.
 _MISSED_HEARTBEATS_UNTIL_CUT_OFF = 3
 _ID_CONFLICT_LOG_INTERVAL_S = 60.0
+
+
+class BacklogFull(Overloaded):
+    """A stream takes no events until the store, or a stream that is derived from it, has caught up."""
 
 
 @dataclass(slots=True)
@@ -87,6 +92,10 @@ class Stream(FeedListenersMixin):
         # Heartbeats are suspended while the stream's other relays are unreachable.
         self.are_other_relays_reachable: Callable[[], bool] = lambda: True
         self._loop = loop
+        self._evicted_events = EvictedEvents(loop.time())
+        # A replicated stream can send a repeated event to the other relays only if the history has it.
+        if not config.overlay:
+            history.on_eviction = self._evicted_events.add
         self._next_batch_entries: list[StreamEntry] = []  # for the next batch
         self._next_batch_bytes = 0
         self._entries_for_event_listeners: list[StreamEntry] = []  # for the next iteration of the event loop
@@ -124,14 +133,22 @@ class Stream(FeedListenersMixin):
         self.batching_window.record_batch_send_duration(seconds)
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Add all of the events to the stream or none, and return how many were new. See `accept_events`."""
+        """Add all of the events to the stream or none, and return how many were new. See `accept_events`.
+
+        Raises:
+            BacklogFull: The history exceeds its limits, because a reader inside the broker still needs its events.
+        """
+        if self.history.exceeds_size_limits and not self.closed:
+            self.history.evict_entries_over_limits()
+            if self.history.exceeds_size_limits:
+                raise BacklogFull(f"{len(self.history)} events of {self.name} wait to be stored or copied")
         return self.accept_events(events, publisher)
 
     def accept_events(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Add all of the events to the stream or none, and return the counts of accepted and dropped events.
 
-        An event whose ID is in the history is dropped, because publishers retry when they get no response. An
-        event that carries this stream's ID has looped back through relays, and is also dropped.
+        An event whose ID is in the history, or that has recently left it, is dropped, because publishers retry when
+        they get no response. So is an event that carries this stream's ID, and thus has looped back through relays.
 
         Raises:
             Forbidden: An event is the `Stream-Finished` command.
@@ -181,12 +198,15 @@ class Stream(FeedListenersMixin):
         loops = 0
         new_entries: dict[str, StreamEntry] = {}
         conflicts: list[Item] = []
+        self._evicted_events.forget_old_events(self._loop.time())
         for event in events:
             if self.source_id in event.aggregator_ids:
                 loops += 1
                 continue
             existing = new_entries.get(event.event_id) or self.history.find_entry_by_event_id(event.event_id)
             if existing is None:
+                if event in self._evicted_events:
+                    continue
                 number += 1
                 new_entries[event.event_id] = StreamEntry(
                     number, self._add_stream_id_and_timestamp(event, default_timestamp), now

@@ -147,6 +147,8 @@ class BrokerEventStreams:
         if self._overlay_node is not None:
             relay = status.report["relay"] = self._overlay_node.relay_node.health()
             status.problems["trackers"] = relay["tracker_trouble"]
+            if not status.problems["streams"]:
+                status.problems["streams"] = self._overlay_node.relay_node.describe_cut_off_stream()
         return status
 
     def _get_health_for_relay_port(self) -> dict[str, Any]:

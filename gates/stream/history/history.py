@@ -16,7 +16,7 @@ from uuid import uuid4
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
-from triplewire.broker.wire.items import HEARTBEAT_COMMAND, encode_event
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, encode_event
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 _get_event_number = attrgetter("event_number")
@@ -54,8 +54,8 @@ class StreamHistory:
         self.last_evicted_event_number = 0
         # The history has all events after the one with this ID. It is "" if no event is gone.
         self.starts_after_event_id = ""
-        # Entries after this number are retained even if the limits are exceeded.
-        self.get_last_evictable_event_number: Callable[[], float] = lambda: math.inf
+        self.on_eviction: Callable[[Item], None] | None = None
+        self._eviction_guards: list[Callable[[], int]] = []
 
     def __len__(self) -> int:
         return len(self._entries) - self._first_retained_index
@@ -89,6 +89,11 @@ class StreamHistory:
     def newest_entries(self, max_events: int) -> list[StreamEntry]:
         """Return the newest `max_events` events with their numbers and acceptance times, oldest first."""
         return self._entries[max(self._first_retained_index, len(self._entries) - max_events) :]
+
+    def read_entries_after(self, number: int, max_events: int) -> tuple[StreamEntry, ...]:
+        """Return the oldest `max_events` retained events whose number is greater than `number`."""
+        start = bisect_right(self._entries, number, lo=self._first_retained_index, key=_get_event_number)
+        return tuple(self._entries[start : start + max_events])
 
     def count_events_since(self, timestamp: float) -> int:
         """Return the number of retained events that were accepted after `timestamp`."""
@@ -172,13 +177,24 @@ class StreamHistory:
                 self._number_by_event_id[entry.event.event_id] = entry.event_number
         self._replay_batch_cache.clear()
 
-    def evict_entries_over_limits(self) -> None:
-        """Evict the oldest events until the history is within its count, size and age limits.
+    def add_eviction_guard(self, get_last_evictable_number: Callable[[], int]) -> Callable[[], None]:
+        """Retain the events after the number that a callback returns, even beyond the limits.
 
-        Events after the number that `get_last_evictable_event_number` returns are never evicted.
+        Return an idempotent function that removes the guard.
         """
+        self._eviction_guards.append(get_last_evictable_number)
+
+        def remove() -> None:
+            self._eviction_guards = [guard for guard in self._eviction_guards if guard is not get_last_evictable_number]
+
+        return remove
+
+    def evict_entries_over_limits(self) -> None:
+        """Evict the oldest events until the history is within its count, size and age limits, or a guard objects."""
         cutoff = self.clock_for_max_age() - self._max_age_s
-        max_evictable = self.get_last_evictable_event_number()
+        max_evictable = self.last_event_number
+        for guard in self._eviction_guards:
+            max_evictable = min(max_evictable, guard())
         while (
             len(self)
             and self._entries[self._first_retained_index].event_number <= max_evictable
@@ -311,6 +327,8 @@ class StreamHistory:
         self.starts_after_event_id = entry.event.event_id
         self._replay_batch_cache.clear()
         self.size_bytes -= len(encode_event(entry.event))
+        if self.on_eviction is not None:
+            self.on_eviction(entry.event)
         # The ID may already belong to a newer event.
         if self._number_by_event_id.get(entry.event.event_id) == entry.event_number:
             del self._number_by_event_id[entry.event.event_id]

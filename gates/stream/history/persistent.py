@@ -3,6 +3,9 @@
 The event loop only appends, which takes microseconds. A background thread syncs the file about once a second
 while events arrive, and rewrites it when it is twice as large as the retained events.
 
+A rewrite drops only events that were evicted some time ago. The next start thus loads the recently evicted ones too,
+and recognizes them if a publisher that got no response sends them again (`evicted.py`).
+
 If writing fails, events are rejected. A failed append can simply be retried. After a failed sync the state of
 the file is unknown, so all retained events are written to a new file before more are accepted.
 """
@@ -21,12 +24,14 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND
 from triplewire.gates.stream.entry import StreamEntry
 
+from .evicted import MIN_REMEMBERED_EVENTS
 from .file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
 from .history import StreamHistory
 
 _log = logging.getLogger("triplewire.gates.stream")
 
 _FSYNC_INTERVAL_S = 1.0
+_REWRITE_DELAY_S = 15.0  # longer than the request of a continuous publisher
 # A rewrite that saves less is not worth its cost.
 MIN_FILE_REWRITE_SAVINGS_BYTES = 64 * 1024
 
@@ -48,6 +53,7 @@ class PersistentHistory(StreamHistory):
         clock: Callable[[], float] = time.time,
         *,
         sync_interval_s: float = _FSYNC_INTERVAL_S,
+        rewrite_delay_s: float = _REWRITE_DELAY_S,
     ) -> None:
         super().__init__(name, config, clock)
         self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
@@ -55,6 +61,9 @@ class PersistentHistory(StreamHistory):
         self.restore_entries(contents.entries, contents.last_event_number)
         self._sync_interval_s = sync_interval_s
         self._pending_rewrite_snapshot: tuple[HistoryContents, int] | None = None
+        self._rewrite_delay_s = rewrite_delay_s
+        self._delayed_rewrite_snapshot: tuple[HistoryContents, int] | None = None
+        self._rewrite_due_at = 0.0
         self._sync_error: StoreError | None = None
         self._append_error = ""
         self._file_changed_event = threading.Event()
@@ -74,6 +83,7 @@ class PersistentHistory(StreamHistory):
         persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
         if persistent_entries:
             if (sync_error := self._sync_error) is not None:
+                self._delayed_rewrite_snapshot = None  # Its offset will not fit the new file.
                 self._pending_rewrite_snapshot = self._pending_rewrite_snapshot or self._snapshot_for_file_rewrite()
                 self._file_changed_event.set()
                 raise StoreError(sync_error.description)
@@ -106,12 +116,22 @@ class PersistentHistory(StreamHistory):
         self._append_error = ""
 
     def _request_rewrite_if_oversized(self) -> None:
-        retained_bytes = self.size_bytes + RECORD_HEADER_BYTES * len(self)
+        if self._pending_rewrite_snapshot is not None:
+            return
+        if self._delayed_rewrite_snapshot is None:
+            retained_bytes = self.size_bytes + RECORD_HEADER_BYTES * len(self)
+            if self._file.size_bytes <= 2 * retained_bytes + MIN_FILE_REWRITE_SAVINGS_BYTES:
+                return
+            self._delayed_rewrite_snapshot = self._snapshot_for_file_rewrite()
+            self._rewrite_due_at = time.monotonic() + self._rewrite_delay_s
+        contents, offset = self._delayed_rewrite_snapshot
         if (
-            self._pending_rewrite_snapshot is None
-            and self._file.size_bytes > 2 * retained_bytes + MIN_FILE_REWRITE_SAVINGS_BYTES
+            time.monotonic() >= self._rewrite_due_at
+            or self.last_event_number - contents.last_event_number >= MIN_REMEMBERED_EVENTS
+            or self._file.size_bytes - offset >= self._max_bytes
         ):
-            self._pending_rewrite_snapshot = self._snapshot_for_file_rewrite()
+            self._pending_rewrite_snapshot = self._delayed_rewrite_snapshot
+            self._delayed_rewrite_snapshot = None
 
     def _snapshot_for_file_rewrite(self) -> tuple[HistoryContents, int]:
         """Return the contents for a compacted history file, and how many bytes of the old file they replace."""

@@ -1,19 +1,28 @@
-"""Handling of /publish, whose events are accepted atomically, and of /publish-cont, whose body may never end."""
+"""Handling of /publish, whose events are accepted atomically, and of /publish-cont, whose body may never end.
+
+If the store or a derived stream has fallen behind, a request waits instead of failing. Its body is not read meanwhile,
+which slows the publisher down.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import TypeAlias
 
-from triplewire.broker.config import StreamGateConfig
+from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import (
     MalformedRequest,
     Overloaded,
+    RequestError,
     RequestTooLarge,
+    ShuttingDown,
     TooManyRequests,
     UnsupportedMediaType,
 )
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.event_json import JsonLinesReader, decode_json_events
 from triplewire.broker.wire.event_reader import EventReader
@@ -22,6 +31,8 @@ from triplewire.gates.http.decompression import BodyDecompressor
 from triplewire.gates.stream.accounts import QuotaAccounts
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.requests import StreamingBody, StreamRequest
+from triplewire.gates.stream.sources.event_triples import is_rdf_event, parse_event_triples, run_parser
+from triplewire.gates.stream.stream import BacklogFull
 
 from .protocol import StreamPortConnection
 
@@ -35,6 +46,11 @@ _JSON_MEDIA_TYPE = "application/json"
 _JSON_LINES_MEDIA_TYPES = frozenset({"application/x-ldjson", "application/x-ndjson"})
 # Bytes that are processed between two yields to the event loop, and between two quota checks.
 _PARSE_CHUNK_BYTES = _BYTES_PER_QUOTA_CHECK = 64 * 1024
+_EVENTS_PARSED_BETWEEN_YIELDS = 256
+# Less than the timeout of our clients, so that a store that is stuck gets them an explanation.
+MAX_BACKLOG_WAIT_S = 20.0
+_FIRST_BACKLOG_RETRY_S = 0.002
+_MAX_BACKLOG_RETRY_S = 0.1
 
 
 class JsonDocumentReader:
@@ -82,12 +98,18 @@ class PublishBodyMemoryBudget:
 class PublishHandler:
     """Handler that parses the bodies of /publish and /publish-cont, and publishes their events."""
 
-    def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
+    def __init__(self, config: StreamGateConfig, limits: LimitsConfig) -> None:
         self._config = config
+        self._max_rdf_depth = limits.nesting
+        self._is_closing = False
         self._limits = EventSizeLimits(
             max_body_bytes=min(config.item_bytes, PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes)
         )
-        self._body_memory_budget = PublishBodyMemoryBudget(bodies_bytes)
+        self._body_memory_budget = PublishBodyMemoryBudget(limits.bodies_bytes)
+
+    def refuse_events(self) -> None:
+        """End the requests in progress at their next events, so that the streams can finish their backlogs."""
+        self._is_closing = True
 
     async def publish(self, feed: Feed, request: StreamRequest, body: StreamingBody, publisher: str) -> int:
         """Publish all events of a request, or none, and return how many were dropped as duplicates.
@@ -107,9 +129,10 @@ class PublishHandler:
                 reserved_bytes += len(data)
                 events += reader.feed(data)
             events += reader.finish()
-            for event in events:
-                validate_event_body(event)
-            return (await feed.publish(events, publisher)).dropped_event_count if events else 0
+            _, body_error = await self._find_invalid_event(feed, events)
+            if body_error is not None:
+                raise body_error
+            return await self._publish_after_backlog(feed, events, publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
@@ -148,21 +171,48 @@ class PublishHandler:
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
 
-    @staticmethod
-    async def _publish_until_invalid_event(feed: Feed, events: list[Item], publisher: str) -> int:
-        """Publish events and return the number of duplicates. Stop at an invalid body, and raise its `ItemError`."""
-        body_error: ItemError | None = None
-        for index, event in enumerate(events):
-            try:
-                validate_event_body(event)
-            except ItemError as error:
-                events = events[:index]
-                body_error = error
-                break
-        dropped_count = (await feed.publish(events, publisher)).dropped_event_count if events else 0
+    async def _publish_until_invalid_event(self, feed: Feed, events: list[Item], publisher: str) -> int:
+        """Publish events and return the number of duplicates. Stop at an invalid body, and raise its error."""
+        valid_count, body_error = await self._find_invalid_event(feed, events)
+        dropped_count = await self._publish_after_backlog(feed, events[:valid_count], publisher)
         if body_error is not None:
             raise body_error
         return dropped_count
+
+    async def _find_invalid_event(self, feed: Feed, events: list[Item]) -> tuple[int, MalformedRequest | None]:
+        """Return the number of events before the first that has an invalid body, and that event's error, if any."""
+        graph = feed.config.store_graph
+        for index, event in enumerate(events):
+            try:
+                validate_event_body(event)
+                if graph and is_rdf_event(event):
+                    await run_parser(partial(parse_event_triples, event, graph, self._max_rdf_depth), event)
+                    if (index + 1) % _EVENTS_PARSED_BETWEEN_YIELDS == 0:
+                        await asyncio.sleep(0)
+            except ItemError as error:
+                return index, MalformedRequest(str(error))
+            except RequestError as error:
+                return index, MalformedRequest(f"the event {event.event_id:.100} cannot be stored: {error.description}")
+        return len(events), None
+
+    async def _publish_after_backlog(self, feed: Feed, events: list[Item], publisher: str) -> int:
+        """Publish events as soon as the stream has room for them, and return the number of duplicates.
+
+        Raises:
+            BrokerError: The stream rejected the events, or had no room for `MAX_BACKLOG_WAIT_S`.
+        """
+        if not events:
+            return 0
+        deadline = time.monotonic() + MAX_BACKLOG_WAIT_S
+        backoff = Backoff(_FIRST_BACKLOG_RETRY_S, _MAX_BACKLOG_RETRY_S, jitter=False)
+        while not self._is_closing:
+            try:
+                return (await feed.publish(events, publisher)).dropped_event_count
+            except BacklogFull:
+                if time.monotonic() >= deadline:
+                    raise
+            await asyncio.sleep(backoff.next_delay_s())
+        raise ShuttingDown("the broker is shutting down")
 
     def _create_event_parser(
         self, request: StreamRequest, *, continuous: bool

@@ -95,7 +95,7 @@ class StreamServer:
         self._preload_filtered_feed = preload_filtered_feed
         self._render_stream_list = render_stream_list
         self._quota_accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
-        self._publish_handler = PublishHandler(config, limits.bodies_bytes)
+        self._publish_handler = PublishHandler(config, limits)
         self._connections = ConnectionRegistry(limits, self._quota_accounts)
         self._listening_servers: list[asyncio.Server] = []
         self._timeout_check_timer: asyncio.TimerHandle | None = None
@@ -152,6 +152,7 @@ class StreamServer:
     def refuse_new_clients(self) -> None:
         """Respond to new requests with 503. A 404 would make Ztreamy's clients give up permanently."""
         self._is_closing = True
+        self._publish_handler.refuse_events()
 
     async def close(self) -> None:
         """Stop listening and end all responses.

@@ -1,41 +1,58 @@
 """Source that mirrors a stream of another server. It reads /priority, so that a hop adds no batching delay.
 
 Events keep their IDs, so duplicates are dropped. An event that returns to a stream it has passed through is
-dropped there, so cycles of relays do not loop. After a lost connection the source resumes after its last event; a
-persistent stream also does so after a restart. If the other server no longer has all missed events, a gap marker
-takes their place.
+dropped there, so cycles of relays do not loop. After a lost connection the source resumes after its last event. With a
+data directory it also does so after a restart: from its history if that is persistent, and otherwise from a position
+file. If the other server no longer has all missed events, a gap marker takes their place.
+
+A stream may be idle for minutes between heartbeats, and Ztreamy's server withholds even the head of a response until it
+has an event. So only a separate request can tell whether a silent server is still there.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from itertools import islice
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import httpx
 
 from triplewire.broker.config import PathsConfig, StreamConfig
-from triplewire.broker.errors import ClientError, ConfigError
+from triplewire.broker.errors import ClientError, ConfigError, ConnectionLost, format_reason
+from triplewire.broker.outbound.http import create_async_http_client
+from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.following import Gap
-from triplewire.clients.streams.last_seen import LastSeen
+from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.progress import parse_event_timestamp
 from triplewire.clients.streams.seen_events import MAX_RELAY_ARRIVAL_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish_url
 from triplewire.gates.identity import create_token_source
+from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 
+from .losses import LossReport
 from .publishing import create_missed_period_marker, publish_with_retry
 
 log = logging.getLogger("triplewire.gates.stream")
 
 _FIRST_RETRY_DELAY_S = 0.2
-_MAX_RETRY_DELAY_S = 60.0
+_MAX_RETRY_DELAY_S = 10.0
 _RESUME_REPLAY_OVERLAP_S = 10.0
+_CHECK_INTERVAL_S = 0.5
+_SILENCE_BEFORE_PROBE_S = 10.0
+_PROBE_TIMEOUT_S = 10.0
+_MAX_FAILING_ATTEMPT_S = 10.0  # including its backoff; a longer attempt is waiting for the head of its response
+_GATEWAY_ERROR_STATUSES = frozenset({502, 503, 504})
+_MAX_EVENTS_SEARCHED_FOR_POSITION = 100
 
 
 def upstream_url(name: str, config: StreamConfig) -> str:
@@ -54,18 +71,30 @@ def upstream_url(name: str, config: StreamConfig) -> str:
 
 
 class RemoteStreamSource:
-    """Source that publishes the events of the remote stream at `target_feed.config.url` to `target_feed`."""
+    """Source that publishes the events of the remote stream at `target_feed.config.url` to `target_feed`.
 
-    def __init__(self, target_feed: Feed, paths: PathsConfig) -> None:
+    It saves its position in the remote stream at `position_path`, and continues from there.
+    """
+
+    def __init__(self, target_feed: Feed, paths: PathsConfig, position_path: Path | None = None) -> None:
         self.connection_count = 0  # initial attempts and successful reconnects
         self.upstream_gap_count = 0
-        self.last_error = ""
         self._target_feed = target_feed
         self._upstream_url = upstream_url(target_feed.name, target_feed.config)
         self._pending_missed_event_markers: list[Item] = []  # published before the next events
         self._last_event_published_at = 0.0  # publication time of the last accepted event
         self._settings = StreamSettings(ca_file=target_feed.config.ca or None, backoff_longest_s=5.0)
         self._token_source = create_token_source(target_feed.config.login, target_feed.config, paths)
+        self._losses = LossReport(target_feed.name)
+        self._outage = ""
+        self._last_contact_at = time.monotonic()
+        self._position_file = None if position_path is None else LastSeenPositionFile(position_path)
+        self._position = self._saved_position = self._read_saved_position()
+
+    @property
+    def last_error(self) -> str:
+        """The reason why events of the remote stream do not arrive, or "" if there is none."""
+        return self._outage or self._losses.problem
 
     async def run(self) -> None:
         """Mirror the remote stream, retrying after any client error, until the target stream ends."""
@@ -75,61 +104,163 @@ class RemoteStreamSource:
             try:
                 await self._consume_upstream()
             except ClientError as error:
-                self.last_error = str(error)
-                log.warning("%s cannot read from %s: %.300s", self._target_feed.name, self._upstream_url, error)
+                self._report_outage(str(error))
             if self._target_feed.history.last_event_number > previous_number:
                 backoff.reset()
             await asyncio.sleep(backoff.next_delay_s())
 
     async def _consume_upstream(self) -> None:
+        """Copy events until the connection must be replaced."""
         url = self._upstream_url
         if is_tracker_url(url):  # A tracker may choose a different relay, also after a restart.
             url = f"{url}{'&' if '?' in url else '?'}overlap={self._choose_replay_overlap_s():g}"
+        self._position = self._find_position_in_history() or self._position
+        if self._position is not None and self._position.published_at is not None:
+            self._last_event_published_at = self._position.published_at
         async with AsyncStreamConsumer(
             url,
             settings=self._settings,
             authorization=self._token_source,
-            last_seen=self._resume_position(),
+            last_seen=self._position,
             compressed=False,
             commands=True,
             on_gap=self._on_upstream_events_missed,
-            on_reconnect=self._on_connected,
+            on_reconnect=self._count_connection,
         ) as consumer:
-            self._on_connected()
-            async for events in consumer.batches():
-                markers = self._pending_missed_event_markers
-                self._pending_missed_event_markers = []
-                valid_events = [event for event in events if self._has_valid_event_body(event)]
-                await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
-                self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
+            self._count_connection()
+            tasks = [asyncio.create_task(self._copy_events(consumer)), asyncio.create_task(self._watch(consumer))]
+            try:
+                ended_tasks, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+                for task in ended_tasks:
+                    task.result()
+            finally:
+                for task in tasks:
+                    task.cancel()
+                self._save_position(consumer)
+                await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _copy_events(self, consumer: AsyncStreamConsumer) -> None:
+        async for events in consumer.batches():
+            self._record_contact()
+            markers = self._pending_missed_event_markers
+            self._pending_missed_event_markers = []
+            valid_events = [event for event in events if self._has_valid_event_body(event)]
+            await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
+            if valid_events:
+                self._losses.record_success()
+            self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
+
+    async def _watch(self, consumer: AsyncStreamConsumer) -> None:
+        """Save the position and report outages. Return when an outage has ended and no event has arrived yet.
+
+        The consumer's connection may then never get data again, as after a power cut at the other end.
+        """
+        was_failing = False
+        error: ClientError | None = None
+        failed_at = 0.0
+        while True:
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+            self._save_position(consumer)
+            if consumer.connection_error is not error:
+                error = consumer.connection_error
+                failed_at = time.monotonic()
+            outage = await self._find_outage(error, time.monotonic() - failed_at)
+            if outage and was_failing:  # A single failure may be an ordinary reconnect.
+                self._report_outage(outage)
+            elif not outage and self._outage:
+                self._record_contact()
+                if was_failing and not is_tracker_url(self._upstream_url):
+                    return
+            was_failing = bool(outage)
+
+    async def _find_outage(self, error: ClientError | None, error_age_s: float) -> str:
+        """Return why the other server cannot be read, or "". `error` is that of the consumer's last attempt."""
+        # A tracker's failure does not stop a stream, and its relays send frequent heartbeats.
+        if is_tracker_url(self._upstream_url):
+            return "" if error is None else str(error)
+        if error is not None:
+            if error_age_s < _MAX_FAILING_ATTEMPT_S or not isinstance(error, ConnectionLost):
+                return str(error)
+        elif not self._outage and time.monotonic() - self._last_contact_at < _SILENCE_BEFORE_PROBE_S:
+            return ""
+        return await self._probe_server()
+
+    async def _probe_server(self) -> str:
+        """Send a request that needs no token, and return why it has failed, or ""."""
+        try:
+            async with (
+                create_async_http_client(timeout=_PROBE_TIMEOUT_S, ca_file=self._settings.ca_file) as client,
+                client.stream("OPTIONS", self._upstream_url) as response,
+            ):
+                status = response.status_code
+        except httpx.HTTPError as error:
+            return f"no response: {format_reason(error)}"
+        if status in _GATEWAY_ERROR_STATUSES:
+            return f"the response has the status {status}"
+        self._last_contact_at = time.monotonic()
+        return ""
+
+    def _report_outage(self, reason: str) -> None:
+        outage = redact_url_credentials(f"cannot read from {self._upstream_url}: {reason:.300}")
+        if not self._outage:
+            log.warning("%s %s", self._target_feed.name, outage)
+        self._outage = outage
+
+    def _record_contact(self) -> None:
+        self._last_contact_at = time.monotonic()
+        if self._outage:
+            self._outage = ""
+            log.info("%s reads from its source again", self._target_feed.name)
 
     def _has_valid_event_body(self, event: Item) -> bool:
         """Return whether an event's body is safe for local consumers, since the other server may not validate it."""
         try:
             validate_event_body(event)
         except ItemError as error:
-            log.warning(
-                "%s skipped an invalid event from %s: %.200s",
-                self._target_feed.name,
-                self._upstream_url,
-                error,
-            )
+            self._losses.record_loss(f"the invalid event {event.event_id:.60} was skipped: {error!s:.200}")
             return False
         return True
 
-    def _resume_position(self) -> LastSeen | None:
+    def _find_position_in_history(self) -> LastSeen | None:
         """Return the IDs of the last two local events, from which to resume reading the remote stream.
 
         Gap markers are ignored, because other relays may lack them.
         """
-        entries = (entry for entry in reversed([*self._target_feed.history]) if parse_gap_marker(entry.event) is None)
-        newest = [*islice(entries, 2)]
+        newest: list[StreamEntry] = []
+        for entry in reversed(self._target_feed.history.newest_entries(_MAX_EVENTS_SEARCHED_FOR_POSITION)):
+            if len(newest) < 2 and parse_gap_marker(entry.event) is None:
+                newest.append(entry)
         if not newest:
             return None
-        self._last_event_published_at = _earliest_event_time(newest[0].event, newest[0].accepted_at)
-        last_id = newest[0].event.event_id
-        previous_id = newest[1].event.event_id if len(newest) > 1 else None
-        return LastSeen(last_id, previous_id, published_at=self._last_event_published_at)
+        last = newest[0].event
+        stream_id = _get_upstream_id(last)
+        previous_id = None
+        if len(newest) > 1 and _get_upstream_id(newest[1].event) == stream_id:
+            previous_id = newest[1].event.event_id
+        published_at = _earliest_event_time(last, newest[0].accepted_at)
+        return LastSeen(last.event_id, previous_id, published_at=published_at, stream_id=stream_id)
+
+    def _read_saved_position(self) -> LastSeen | None:
+        if self._position_file is None:
+            return None
+        try:
+            return self._position_file.read()
+        except (OSError, ClientError) as error:
+            log.warning("%s cannot read its position: %s", self._target_feed.name, error)
+            return None
+
+    def _save_position(self, consumer: AsyncStreamConsumer) -> None:
+        """Update the position, and write it to the file if it has changed. A failed write is repeated next time."""
+        position = self._find_position_in_history() or self._position
+        if position is None and consumer.last_seen is not None:
+            position = LastSeen(consumer.last_seen)  # where the first connection has started
+        self._position = position
+        if self._position_file is None or position is None or position == self._saved_position:
+            return
+        with suppress(OSError):  # A full disk is reported by others, and must not stop the events.
+            self._position_file.path.parent.mkdir(parents=True, exist_ok=True)
+            self._position_file.save(position)
+            self._saved_position = position
 
     def _choose_replay_overlap_s(self) -> float:
         """Return how many seconds of already received events to request again when reconnecting to the remote stream.
@@ -150,9 +281,9 @@ class RemoteStreamSource:
     def _on_upstream_events_missed(self, gap: Gap) -> None:
         self.upstream_gap_count += 1
         if gap.missing is not None:
-            log.warning("the upstream relay of %s could not fetch %s", self._target_feed.name, gap.missing)
+            self._losses.record_loss(f"its source has missed events: {gap.missing}")
         else:
-            log.warning("%s may have missed events after %.60s", self._target_feed.name, gap.last_seen)
+            self._losses.record_loss(f"events after {gap.last_seen:.60} may be missing, as its source has dropped them")
             self._pending_missed_event_markers.append(self._create_missed_events_marker())
 
     def _create_missed_events_marker(self) -> Item:
@@ -161,9 +292,13 @@ class RemoteStreamSource:
         since = self._last_event_published_at - (MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0)
         return create_missed_period_marker(self._target_feed, since, self._target_feed.history.clock())
 
-    def _on_connected(self) -> None:
+    def _count_connection(self) -> None:
         self.connection_count += 1
-        self.last_error = ""
+
+
+def _get_upstream_id(event: Item) -> str | None:
+    """Return the ID of the stream from which a local event was copied. Its last Aggregator-Id is the local one."""
+    return event.aggregator_ids[-2] if len(event.aggregator_ids) > 1 else None
 
 
 def _earliest_event_time(event: Item, accepted_at: float) -> float:

@@ -1,58 +1,74 @@
-"""Sink that adds the RDF of a stream's events to a graph in the store, by ordinary updates.
+"""Sink that stores the RDF of a stream's events in a graph, by ordinary updates.
 
 A publisher gets its response when the stream accepts its events. They are stored afterwards, in order and many per
-update. Until then the history retains them, even beyond its limits. A publisher that outpaces the store gets 503 once
-`MAX_UNSTORED_EVENTS` events are waiting or the history exceeds its limits, so the excess is at most one request body.
-Malformed bodies are counted and not stored, but remain in the stream.
+update. Until then the history retains them, and publishers wait once `MAX_UNSTORED_EVENTS` events are waiting. A write
+is retried for as long as the store is failing. An event that is malformed, or that the store refuses, is skipped and
+reported, but remains in the stream.
 
-**Crashes.** A persistent stream records in a `StoredEventsCheckpoint` how far the store has confirmed, and resumes
-there at the next start. A crash between the update and the checkpoint stores one batch twice. That changes nothing,
-because persistent streams replace blank nodes by deterministic IRIs (`skolemize`); only triples that another client
-deleted in between would reappear. A stream that is not persistent loses its backlog along with its history.
+**Changes.** The events of a CONSTRUCT subscription (`sparql.py`) also remove triples. A removal begins an update, which
+includes the additions that follow it, so a value is replaced in one step. An event that a client has published to this
+broker never removes triples, because the right to publish must not include that.
+
+**Crashes.** A persistent stream records in a checkpoint how far the store has confirmed, and resumes there at the next
+start. A crash between the update and the checkpoint stores one batch twice. That has the same result
+(`event_triples.py`); only triples that another client deleted in between would reappear. A stream that is not
+persistent loses its backlog along with its history.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
-import os
-import struct
-import zlib
-from collections.abc import Sequence
-from pathlib import Path
-from uuid import UUID, uuid5
+import time
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
 
-import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
-
-from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Term
-from triplewire.broker.wire.documents import RdfDocument, to_ntriples
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
+from triplewire.gates.connectors.inputs.refusals import is_broker_trouble
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishEventsResult
-from triplewire.gates.stream.filters.parsed_event import rdf_format
+from triplewire.gates.stream.stream import BacklogFull
 
+from .checkpoint import ReaderCheckpoint
+from .event_triples import is_rdf_event, parse_event_triples, run_parser, skolemize_by_label, skolemize_by_order
+from .losses import LossReport
 from .reader import HistoryReader
+from .sparql import REMOVAL_EVENT_TYPE, is_graph_change
 
 log = logging.getLogger("triplewire.gates.stream")
 
 MAX_UNSTORED_EVENTS = 1000
+# So many events without any RDF are a problem. A stream may well mix other events with its RDF.
+MAX_EVENTS_BEFORE_FIRST_RDF = 100
 _MAX_EVENTS_PER_STORE_UPDATE = 100
-_OVERLOAD_RETRY_S = 0.1
-_MAX_PARSE_BYTES_ON_EVENT_LOOP = 16 * 1024
+_MAX_RETRY_DELAY_S = 5.0
+_MAX_UNREPORTED_RETRYING_S = 2.0
 
-_CHECKPOINT_MAGIC = b"TWSs"
-_CHECKPOINT_FILE_STRUCT = struct.Struct("<4sQI")
-# UUID namespace for the IRIs that replace blank nodes (RFC 9562, 5.5).
-_SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
+
+class _Change(NamedTuple):
+    """The N-Triples that one event adds to the graph, or removes from it."""
+
+    event_id: str
+    triples: str
+    is_removal: bool
+
+
+class _Stopped(Exception):
+    """The stream has ended while the store was failing."""
 
 
 class StoreSink(FeedWrapper):
-    """A wrapper of a stream that also adds the RDF in each event to the graph `target_graph_iri` in the store.
+    """A wrapper of a stream that also stores the RDF of each event in the graph `target_graph_iri`.
 
-    After a restart, a persistent stream continues storing after the event that `checkpoint` records.
+    After a restart, a persistent stream continues after the event that `checkpoint` records. `published_stream_ids` are
+    the Source-Ids of the streams through which clients' events can get here.
     """
 
     def __init__(
@@ -61,227 +77,158 @@ class StoreSink(FeedWrapper):
         target_graph_iri: str,
         graph_writer: WriteExecutor,
         max_depth: int,
-        checkpoint: StoredEventsCheckpoint | None = None,
+        checkpoint: ReaderCheckpoint | None = None,
+        *,
+        published_stream_ids: Collection[str] = (),
     ) -> None:
         super().__init__(feed)
-        self.stored_event_count = 0  # events
-        self.failed_event_count = 0  # events that were malformed or that the store rejected
+        self.reader = HistoryReader(feed, checkpoint)
+        self.stored_event_count = 0
         self._target_graph_iri = target_graph_iri
         self._graph_writer = graph_writer
         self._max_depth = max_depth
-        self._checkpoint = checkpoint
-        start_position = (
-            feed.history.last_event_number
-            if checkpoint is None
-            else max(checkpoint.last_stored_event_number, feed.history.first_event_number - 1)
-        )
-        self._history_reader = HistoryReader(feed, start_position)
+        self._is_persistent = checkpoint is not None
+        self._published_stream_ids = frozenset(published_stream_ids)
         self._max_unstored_events = min(MAX_UNSTORED_EVENTS, max(1, feed.config.max_history_events // 2))
-        feed.history.get_last_evictable_event_number = lambda: self._history_reader.last_read_event_number
+        self._losses = LossReport(feed.name)
+        self._write_problem = ""
+        self._has_had_rdf = any(is_rdf_event(entry.event) for entry in feed.history)
+        self._other_event_count = 0
+        self._other_syntax = ""
 
     @property
     def unstored_event_count(self) -> int:
-        """The number of accepted events whose RDF still waits to be added to the store."""
-        return self._history_reader.unread_event_count
-
-    def has_unstored_events(self) -> bool:
-        """Check whether any event waits to be stored. Unlike `unstored_event_count`, this ignores heartbeats."""
-        return bool(self.history.entries_after_event_number(self._history_reader.last_read_event_number).entries)
+        """The number of accepted events whose RDF still waits to be stored."""
+        return self.reader.unread_event_count
 
     @property
-    def missed_event_count(self) -> int:
-        """The number of events that were evicted from the history before they could be stored."""
-        return self._history_reader.missed_event_count
+    def failed_event_count(self) -> int:
+        """The number of events that were malformed, or that the store refused."""
+        return self._losses.count
+
+    @property
+    def problem(self) -> str:
+        """The reason why events are not stored, or "" if there is none."""
+        if not self._has_had_rdf and self._other_event_count >= MAX_EVENTS_BEFORE_FIRST_RDF:
+            return f"store_graph has found no RDF in any event; the last had the Syntax {self._other_syntax:.100}"
+        return self._write_problem or self._losses.problem
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Publish events to the stream, or raise `Overloaded` if too many earlier events still wait to be stored."""
-        if self.unstored_event_count >= self._max_unstored_events or (
-            self.unstored_event_count and self.history.exceeds_size_limits
-        ):
-            raise Overloaded(f"{self.unstored_event_count} events of {self.name} wait to be stored")
+        """Publish events to the stream, or raise `BacklogFull` if too many earlier events still wait to be stored."""
+        if self.unstored_event_count >= self._max_unstored_events and not self.closed:
+            raise BacklogFull(f"{self.unstored_event_count} events of {self.name} wait to be stored")
         return await self._wrapped_feed.publish(events, publisher)
 
     async def run(self) -> None:
-        """Add the RDF of the stream's events to the target graph, in order, until the stream ends."""
-        try:
-            async for entries in self._history_reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
-                if not await self._store_entries(entries):
-                    return
-                if self._checkpoint is not None:
-                    self._checkpoint.save(entries[-1].event_number)
-        finally:
-            if self._checkpoint is not None and self.closed:
-                self._checkpoint.close()
+        """Store the RDF of the stream's events in the target graph, in order, until the stream ends."""
+        async for entries in self.reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
+            changes = [change for entry in entries if (change := await self._read_change(entry)) is not None]
+            try:
+                for group in _split_before_removals(changes):
+                    await self._store_changes(group)
+            except _Stopped:
+                return
 
-    async def _store_entries(self, entries: Sequence[StreamEntry]) -> bool:
-        """Add the RDF of a batch of events to the target graph, skipping malformed or rejected events.
-
-        Return False if the stream ended while the store was overloaded, and True otherwise.
-        """
-        texts = [text for entry in entries if (text := await self._entry_to_ntriples(entry))]
+    async def _read_change(self, entry: StreamEntry) -> _Change | None:
+        """Return what an event changes in the graph, or None if its body is not valid RDF."""
+        event = entry.event
+        if not is_rdf_event(event):
+            if event.command is None and event.event_type != GAP_EVENT_TYPE:
+                self._other_event_count += 1
+                self._other_syntax = event.syntax
+            return None
+        self._has_had_rdf = True
         try:
-            if texts and not await self._submit_triples(texts):
-                for text in texts:  # Retry individually to find the rejected event.
-                    await self._submit_triples([text], is_last_attempt=True)
-        except Overloaded:
-            return False
-        return True
-
-    async def _entry_to_ntriples(self, entry: StreamEntry) -> str:
-        """Return an event's triples as N-Triples, or "" if its body is not valid RDF."""
-        format_ = rdf_format(entry.event.syntax)
-        if format_ is None:
-            return ""
-        try:
-            if len(entry.event.body) > _MAX_PARSE_BYTES_ON_EVENT_LOOP:
-                return await asyncio.to_thread(self._parse_event_body_to_ntriples, entry, format_)
-            return self._parse_event_body_to_ntriples(entry, format_)
+            return await run_parser(partial(self._parse_change, entry), event)
         except BrokerError as error:
-            self._record_failed_event(entry.event.event_id, error)
-            return ""
+            self._record_skipped_event(event.event_id, error)
+            return None
 
-    def _parse_event_body_to_ntriples(self, entry: StreamEntry, format_: RdfFormat) -> str:
-        text = to_ntriples([RdfDocument(entry.event.body, format_)], self._target_graph_iri, self._max_depth)
-        if self._checkpoint is None:
-            return text
-        # An ID can be reused after its eviction, and a number after the history is lost.
-        event_key = f"{entry.event_number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
-        return skolemize(text, event_key)
+    def _parse_change(self, entry: StreamEntry) -> _Change | None:
+        event = entry.event
+        triples = parse_event_triples(event, self._target_graph_iri, self._max_depth)
+        if not triples:
+            return None
+        if is_graph_change(event) and self._published_stream_ids.isdisjoint(event.aggregator_ids):
+            is_removal = event.event_type == REMOVAL_EVENT_TYPE
+            return _Change(event.event_id, skolemize_by_label(triples, self.name), is_removal)
+        return _Change(event.event_id, skolemize_by_order(triples, self._build_event_key(entry)), is_removal=False)
 
-    async def _submit_triples(self, texts: list[str], *, is_last_attempt: bool = False) -> bool:
-        """Add N-Triples texts to the graph in one update, and return whether the store accepted it.
+    def _build_event_key(self, entry: StreamEntry) -> str:
+        """Return a text that is the same whenever this event is stored, and differs for an event that reuses its ID."""
+        event = entry.event
+        if self._is_persistent:
+            return f"{entry.event_number} {entry.accepted_at!r} {event.event_id} {self.name} {self.source_id}"
+        # After a restart, this stream takes a publisher's retry for a new event.
+        return f"{hashlib.sha256(event.body).hexdigest()} {event.event_id} {self.name} {event.source_id}"
+
+    async def _store_changes(self, changes: Sequence[_Change]) -> None:
+        """Apply changes in one update. If the store refuses that, apply them singly, and skip the refused ones."""
+        try:
+            await self._submit_with_retry(self._build_write(changes))
+        except BrokerError as error:
+            if len(changes) == 1:
+                self._record_skipped_event(changes[0].event_id, error)
+            else:
+                for change in changes:
+                    await self._store_changes([change])
+        else:
+            self.stored_event_count += len(changes)
+            self._losses.record_success()
+
+    def _build_write(self, changes: Sequence[_Change]) -> GraphStoreWrite | Update:
+        graph = self._target_graph_iri
+        added = "".join([change.triples for change in changes if not change.is_removal])
+        if not changes[0].is_removal:
+            return GraphStoreWrite(GraphStoreOperation.MERGE, graph, added, is_internal=True)
+        text = f"DELETE DATA {{ GRAPH <{graph}> {{\n{changes[0].triples}}} }}"
+        if added:
+            text += f" ;\nINSERT DATA {{ GRAPH <{graph}> {{\n{added}}} }}"
+        return Update(text, is_internal=True)
+
+    async def _submit_with_retry(self, write: GraphStoreWrite | Update) -> None:
+        """Submit a write until the store applies or refuses it.
 
         Raises:
-            Overloaded: The store is overloaded and the stream has ended.
+            BrokerError: The store refuses the write because of its content.
+            _Stopped: The store is failing, and the stream has ended.
         """
-        write = GraphStoreWrite(GraphStoreOperation.MERGE, self._target_graph_iri, "".join(texts), is_internal=True)
-        while True:
-            try:
-                await self._graph_writer.submit(write)
-            except Overloaded:
-                if self.closed:
-                    raise
-                await asyncio.sleep(_OVERLOAD_RETRY_S)
-            except BrokerError as error:
-                if is_last_attempt:
-                    self._record_failed_event("", error)
-                return False
-            else:
-                self.stored_event_count += len(texts)
-                return True
-
-    def _record_failed_event(self, event_id: str, error: BrokerError) -> None:
-        self.failed_event_count += 1
-        log.warning("%s: an event was not stored: %.40s %.200s", self.name, event_id, error.description)
-
-
-class StoredEventsCheckpoint:
-    """File that records the number of a stream's last event whose RDF was added to the store.
-
-    It exists only for persistent streams. A crash leaves either the old or the new number.
-
-    ::
-
-        "TWSs"  number u64  crc32(number, owner) u32     little endian, written in place
-
-    The number is written after the store has confirmed the update. If the process crashes in between, the
-    events are stored again. The file is not synced. After a power loss, a number that is too low has the same effect,
-    and a number that is too high skips no more than `journal.fsync` allows to be lost.
-
-    Args:
-        path: The file, which is created with the number 0 if necessary.
-        owner: The stream's Source-Id and the graph. A checkpoint with another owner is ignored.
-        last_number: The stream's last event number. A higher checkpoint belongs to a lost history and is ignored.
-
-    Raises:
-        StoreError: The file cannot be read or written.
-    """
-
-    def __init__(self, path: Path, owner: str, last_number: int) -> None:
-        self._path = path
-        self._source_id_and_graph = owner.encode("utf-8", "surrogatepass")
-        self._has_last_write_failed = False
+        started_at = time.monotonic()
+        backoff = Backoff(max_s=_MAX_RETRY_DELAY_S, jitter=False)
         try:
-            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
-            self.last_stored_event_number = self._read_saved_event_number(last_number)
-        except OSError as error:
-            raise StoreError(f"cannot open the store checkpoint: {error.strerror} ({path})") from error
-        self.save(self.last_stored_event_number)
+            while True:
+                try:
+                    await self._graph_writer.submit(write)
+                except BrokerError as error:
+                    if not is_broker_trouble(error):
+                        raise
+                    if self.closed:
+                        raise _Stopped from error
+                    if time.monotonic() - started_at >= _MAX_UNREPORTED_RETRYING_S:
+                        self._report_failing_store(error)
+                    await asyncio.sleep(backoff.next_delay_s())
+                else:
+                    return
+        finally:
+            self._write_problem = ""
 
-    def save(self, number: int) -> None:
-        """Write to the file that all events up to `number` have been added to the store or skipped.
+    def _report_failing_store(self, error: BrokerError) -> None:
+        problem = f"its events wait to be stored: {error.description:.300}"
+        if not self._write_problem:
+            log.warning("%s: %s", self.name, problem)
+        self._write_problem = problem
 
-        A write error is only logged: at worst, events are stored again after a restart.
-        """
-        self.last_stored_event_number = number
-        try:
-            os.pwrite(self._fd, _CHECKPOINT_FILE_STRUCT.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0)
-        except OSError as error:
-            if not self._has_last_write_failed:
-                log.warning("cannot write the store checkpoint: %s (%s)", error.strerror, self._path)
-            self._has_last_write_failed = True
-        else:
-            self._has_last_write_failed = False
-
-    def close(self) -> None:
-        """Close the file. This method is idempotent."""
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
-
-    def _read_saved_event_number(self, last_number: int) -> int:
-        data = os.pread(self._fd, _CHECKPOINT_FILE_STRUCT.size, 0)
-        if len(data) < _CHECKPOINT_FILE_STRUCT.size:
-            return 0
-        magic, number, checksum = _CHECKPOINT_FILE_STRUCT.unpack(data)
-        is_valid = magic == _CHECKPOINT_MAGIC and checksum == self._checksum(number)
-        return number if is_valid and number <= last_number else 0
-
-    def _checksum(self, number: int) -> int:
-        return zlib.crc32(self._source_id_and_graph, zlib.crc32(number.to_bytes(8, "little")))
+    def _record_skipped_event(self, event_id: str, error: BrokerError) -> None:
+        self._losses.record_loss(f"the event {event_id:.60} was not stored: {error.description:.300}")
 
 
-def skolemize(triples: str, event_key: str) -> str:
-    """Replace the blank nodes in N-Triples by `urn:uuid:` IRIs derived from the globally unique `event_key`.
-
-    This makes storing an event idempotent (RDF 1.1 Concepts, 3.5). An update creates new blank nodes every
-    time, so storing an event again after a crash would otherwise duplicate its triples.
-    """
-    if "_:" not in triples:
-        return triples
-    skolemizer = _Skolemizer(event_key)
-    skolemized_triples = [
-        skolemizer.convert_triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
-    ]
-    return (pyoxigraph.serialize(skolemized_triples, format=RdfFormat.N_TRIPLES) or b"").decode()
-
-
-class _Skolemizer:
-    """Mapping of one event's blank nodes to IRIs.
-
-    It uses their order of appearance, since labels differ on each parse.
-    """
-
-    def __init__(self, event_key: str) -> None:
-        self._event_key = event_key
-        self._iri_by_blank_node: dict[BlankNode, NamedNode] = {}
-
-    def convert_triple(self, triple: Triple) -> Triple:
-        subject, object_ = triple.subject, triple.object
-        return Triple(
-            self._iri_for(subject) if isinstance(subject, BlankNode) else subject,
-            triple.predicate,
-            self._convert_term(object_),
-        )
-
-    def _convert_term(self, term: Term) -> Term:
-        if isinstance(term, Triple):
-            return self.convert_triple(term)
-        return self._iri_for(term) if isinstance(term, BlankNode) else term
-
-    def _iri_for(self, node: BlankNode) -> NamedNode:
-        if node not in self._iri_by_blank_node:
-            self._iri_by_blank_node[node] = NamedNode(
-                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._event_key}')}"
-            )
-        return self._iri_by_blank_node[node]
+def _split_before_removals(changes: list[_Change]) -> Iterator[list[_Change]]:
+    """Split changes into groups that each make one update. Only the first change of a group can be a removal."""
+    group: list[_Change] = []
+    for change in changes:
+        if change.is_removal and group:
+            yield group
+            group = []
+        group.append(change)
+    if group:
+        yield group

@@ -271,7 +271,7 @@ async def test_consumer_count_changes_are_reported_to_the_relay_node_until_the_s
     feed.adjust_consumer_count(-2)
 
     async def read():
-        async for _ in HistoryReader(feed, 0).iter_entry_batches(10):
+        async for _ in HistoryReader(feed).iter_entry_batches(10):
             pass
 
     async with run_background_task(read()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 
 import pytest
 from support.carriers import FakeCarrier
@@ -142,6 +143,48 @@ async def test_shutdown_first_delivers_pending_events_to_derived_streams_and_the
     assert rows[0][0].value == "300"
     with pytest.raises(ShuttingDown):
         hub.add_stream("late", StreamConfig())
+
+
+async def test_persistent_filter_starts_with_new_events_and_gets_those_that_a_crash_has_left_uncopied(hub_of, tmp_path):
+    events = StreamConfig(keep=True, history_items=2)
+    copy = StreamConfig(kind="join", of=("events",), keep=True)
+    hub = hub_of(data=tmp_path / "live", events=events)
+    await hub.feeds_by_stream_name["events"].publish([item("old")], "us")
+    await hub.close()
+    hub = hub_of(data=tmp_path / "live", events=events, copy=copy)
+    await hub.feeds_by_stream_name["events"].publish([item(f"e{number}") for number in range(5)], "us")
+    assert not history_ids(hub.feeds_by_stream_name["copy"])
+    shutil.copytree(tmp_path / "live", tmp_path / "crashed")
+    restarted = hub_of(data=tmp_path / "crashed", events=events, copy=copy).feeds_by_stream_name
+    await until(lambda: "e4" in history_ids(restarted["copy"]))
+    assert history_ids(restarted["copy"]) == [f"e{number}" for number in range(5)]
+
+
+async def test_removed_derived_stream_no_longer_holds_up_its_input(hub_of):
+    hub = hub_of(events=StreamConfig(history_items=1))
+    hub.add_stream("copy", StreamConfig(kind="join", of=("events",)))
+    await hub.remove_stream("copy")
+    await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e2")], "us")
+    assert history_ids(hub.feeds_by_stream_name["events"]) == ["e2"]
+
+
+async def test_stored_changes_of_a_construct_query_also_remove_triples_but_published_events_do_not(hub_of, broker):
+    query = "CONSTRUCT { ?room <urn:copy> [ <urn:value> ?t ] } WHERE { ?room <urn:t> ?t }"
+    hub = hub_of(
+        events=StreamConfig(),
+        changes=StreamConfig(kind="subscription", query=query),
+        both=StreamConfig(kind="join", of=("events", "changes"), store_graph="urn:g"),
+    )
+    feeds = hub.feeds_by_stream_name
+    await until(lambda: len(feeds["both"].history))
+    for value in (20, 21, 22):
+        text = f"DELETE WHERE {{ ?room <urn:t> ?t }} ; INSERT DATA {{ <urn:room> <urn:t> {value} }}"
+        await broker.scheduler.submit(Update(text))
+    await feeds["events"].publish([item("e1", b"<urn:other> <urn:value> 1 .")], "us")
+    await feeds["events"].publish([item("e#1-removed", b"<urn:other> <urn:value> 1 .", event_type="removed")], "us")
+    await until(lambda: hub.health()["stored"] == 7)
+    rows = await broker.whole("SELECT ?t { GRAPH <urn:g> { ?node <urn:value> ?t } }")
+    assert sorted(value.value for (value,) in rows) == ["1", "22"]
 
 
 async def test_streams_are_added_and_removed_at_run_time(hub_of):

@@ -230,7 +230,7 @@ def test_events_not_yet_marked_evictable_are_kept_beyond_count_size_and_age_limi
     for bound in ({"history_items": 2}, {"history_bytes": 2 * size}, {"history_s": 1.0}):
         for restored in (False, True):
             history, free = StreamHistory("events", StreamConfig(**bound), clock), [1]
-            history.get_last_evictable_event_number = lambda free=free: free[0]
+            history.add_eviction_guard(lambda free=free: free[0])
             entries = [StreamEntry(number, item(f"e{number}"), clock.now - 10) for number in range(1, 6)]
             history.restore_entries(entries, 5) if restored else history.add(entries)
             assert ids(history.select_events_to_replay("none").entries) == ["e2", "e3", "e4", "e5"]

@@ -32,7 +32,8 @@ from support.stepped import item
 from triplewire.broker.config import StreamConfig
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.persistent import PersistentHistory
-history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]), sync_interval_s=0.01)
+history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]),
+    sync_interval_s=0.01, rewrite_delay_s=0.01)
 while True:
     number = history.last_event_number + 1
     history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), time.time())])
@@ -40,8 +41,9 @@ while True:
 """
 
 
-def open_history(path, clock=time.time, **settings):
-    return PersistentHistory("events", StreamConfig(**settings), path, clock, sync_interval_s=0.005)
+def open_history(path, clock=time.time, rewrite_delay_s=0.0, **settings):
+    config = StreamConfig(**settings)
+    return PersistentHistory("events", config, path, clock, sync_interval_s=0.005, rewrite_delay_s=rewrite_delay_s)
 
 
 def add(history, *numbers):
@@ -117,6 +119,18 @@ def test_history_file_is_compacted_when_it_reaches_twice_the_size_of_its_retaine
         f"e{number}" for number in range(last - 99, last + 1)
     ]
     assert reopened.source_id == history.source_id
+    reopened.close()
+
+
+def test_rewrite_keeps_the_recently_evicted_events_for_the_next_start(path):
+    history = open_history(path, history_items=10, history_bytes=200_000, rewrite_delay_s=3600.0)
+    inode = path.stat().st_ino
+    add(history, *range(1, 3001))
+    wait_until(lambda: path.stat().st_ino != inode)
+    history.close()
+    reopened = open_history(path, history_items=10)
+    assert 1 < reopened.first_event_number < 1000
+    assert ids(reopened) == [f"e{number}" for number in range(reopened.first_event_number, 3001)]
     reopened.close()
 
 

@@ -14,6 +14,7 @@ from support.waiting import until
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.port.publishing import PublishBodyMemoryBudget
+from triplewire.gates.stream.sources.reader import HistoryReader
 
 from ..serving import item, serving
 
@@ -159,6 +160,37 @@ async def test_disconnect_during_event_keeps_only_complete_events():
         assert await consumer.ids(1) == ["1"]
         assert await port.post([item(3)]) == 200
         assert await consumer.ids(1) == ["3"]
+
+
+@pytest.mark.parametrize(("path", "published_ids"), [("publish", []), ("publish-cont", ["1"])])
+async def test_stream_with_store_graph_refuses_unreadable_rdf_with_the_place_of_the_error(path, published_ids):
+    body = encode_event(item(1)) + encode_event(item("broken", b"<a> <b> <c> .\nex:a <b> <c> ."))
+    async with serving({"store_graph": "urn:g"}) as port:
+        client = await port.request("POST", f"/events/{path}", f"Content-Type: {NATIVE}", body=body)
+        assert client.status == 400
+        description = (await client.error())["error_description"]
+        assert "broken" in description
+        assert "line 2" in description
+        assert [entry.event.event_id for entry in port.stream.history] == published_ids
+    async with serving() as port:
+        assert await port.post(body, f"/events/{path}") == 200
+
+
+@pytest.mark.parametrize("path", ["publish", "publish-cont"])
+@pytest.mark.parametrize(("is_stopping", "status"), [(False, 200), (True, 503)])
+async def test_publisher_waits_for_a_backlog_until_it_ends_or_the_server_stops(path, is_stopping, status):
+    async with serving({"history_items": 1}) as port:
+        reader = HistoryReader(port.stream)
+        await port.publish(1, 2)
+        waiting = await port.connect()
+        await waiting.ask("POST", f"/events/{path}", f"Content-Type: {NATIVE}", body=encode_event(item(3)))
+        assert await port.post([]) == 200
+        assert port.stream.history.last_event_number == 2
+        if is_stopping:
+            port.server.refuse_new_clients()
+        reader.close()
+        assert await waiting.head() == status
+        assert port.stream.history.last_event_number == (2 if is_stopping else 3)
 
 
 async def test_publishing_to_closed_stream_gets_404():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 import types
 
 from support.loop_control import run_ready_tasks
@@ -13,14 +12,10 @@ from support.streams import history_ids, open_memory_stream, run_background_task
 from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
-from triplewire.broker.wire.gap_markers import (
-    ANY_PUBLISHER_CHAIN_ID,
-    MissingEvents,
-    create_gap_marker,
-    parse_gap_marker,
-)
+from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.sources.join import MergedStreamsSource
+from triplewire.gates.stream.sources.reader import HistoryReader
 
 LIMITS = LimitsConfig()
 
@@ -29,11 +24,15 @@ def configured_filter(**settings):
     return build_configured_filter("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
+def merge(target, inputs, event_filter):
+    return MergedStreamsSource(target, [HistoryReader(feed) for feed in inputs], event_filter)
+
+
 async def test_merged_stream_forwards_new_events_of_all_input_streams_in_order():
     one, other = (open_memory_stream(name, window_s=30.0, max_window_s=30.0) for name in "ab")
     joined = open_memory_stream("both")
     one.accept_events([item("old")], "us")
-    async with run_background_task(MergedStreamsSource(joined, [one, other], configured_filter()).run()):
+    async with run_background_task(merge(joined, [one, other], configured_filter()).run()):
         one.accept_events([item("a1"), item("a2")], "us")
         other.accept_events([item("b1")], "us")
         await until(lambda: len(joined.history) == 3)
@@ -47,7 +46,7 @@ async def test_merged_stream_forwards_new_events_of_all_input_streams_in_order()
 
 async def test_event_in_two_inputs_is_forwarded_once():
     one, other, joined = open_memory_stream("a"), open_memory_stream("b"), open_memory_stream("both")
-    async with run_background_task(MergedStreamsSource(joined, [one, other], configured_filter()).run()):
+    async with run_background_task(merge(joined, [one, other], configured_filter()).run()):
         one.accept_events([item("same")], "us")
         other.accept_events([item("same")], "us")
         other.accept_events([item("end")], "us")
@@ -58,8 +57,8 @@ async def test_event_in_two_inputs_is_forwarded_once():
 async def test_two_streams_that_merge_each_other_accept_each_event_only_once():
     one, other = open_memory_stream("a", history_items=1), open_memory_stream("b", history_items=1)
     there, back = (
-        MergedStreamsSource(other, [one], configured_filter()),
-        MergedStreamsSource(one, [other], configured_filter()),
+        merge(other, [one], configured_filter()),
+        merge(one, [other], configured_filter()),
     )
     async with run_background_task(there.run()), run_background_task(back.run()):
         for number in range(3):
@@ -88,7 +87,7 @@ async def test_filtered_stream_passes_only_events_accepted_by_its_conditions_and
     finally:
         del sys.modules[module.__name__]
     events, alarms = open_memory_stream(), open_memory_stream("alarms")
-    async with run_background_task(MergedStreamsSource(alarms, [events], chosen).run()):
+    async with run_background_task(merge(alarms, [events], chosen).run()):
         events.accept_events(
             [
                 item("e1", source_id="a"),
@@ -102,27 +101,18 @@ async def test_filtered_stream_passes_only_events_accepted_by_its_conditions_and
     assert history_ids(alarms) == ["e2", "e4"]
 
 
-async def test_events_evicted_before_merging_are_counted_and_replaced_by_a_lost_events_notice():
+async def test_burst_that_is_larger_than_the_replay_buffer_is_forwarded_completely():
     one, joined = open_memory_stream("a", history_items=2), open_memory_stream("b")
-    source = MergedStreamsSource(joined, [one], configured_filter(only=("event-type=none", "source=src-1")))
-    before = time.time()
-    one.accept_events([item(f"e{number}", event_type="none") for number in range(5)], "us")
-    async with run_background_task(source.run()):
-        await until(lambda: len(joined.history) == 3)
-        one.accept_events([item("e5", event_type="none")], "us")
-        await until(lambda: len(joined.history) == 4)
-    marker, *others = (entry.event for entry in joined.history)
-    assert ([each.event_id for each in others], source.missed_event_count) == (["e3", "e4", "e5"], 3)
-    missing = parse_gap_marker(marker)
-    assert missing.chain == ANY_PUBLISHER_CHAIN_ID
-    assert missing.first <= before <= missing.last + 1
-    assert marker.source_id == joined.source_id
+    async with run_background_task(merge(joined, [one], configured_filter()).run()):
+        one.accept_events([item(f"e{number}") for number in range(600)], "us")
+        await until(lambda: "e599" in history_ids(joined))
+    assert history_ids(joined) == [f"e{number}" for number in range(600)]
 
 
 async def test_notice_of_lost_events_is_forwarded_even_if_it_does_not_match_the_filter():
     news, some = open_memory_stream("a"), open_memory_stream("b")
     marker = create_gap_marker(MissingEvents("ab", "them", 1, 2), news.source_id)
-    async with run_background_task(MergedStreamsSource(some, [news], configured_filter(only=("source=other",))).run()):
+    async with run_background_task(merge(some, [news], configured_filter(only=("source=other",))).run()):
         news.accept_events([item("e1"), marker, item("e2", source_id="other")], "us")
         await until(lambda: "e2" in history_ids(some))
     assert history_ids(some) == [marker.event_id, "e2"]
@@ -130,7 +120,7 @@ async def test_notice_of_lost_events_is_forwarded_even_if_it_does_not_match_the_
 
 async def test_merging_ends_after_forwarding_the_last_events_of_its_closed_input_streams():
     one, joined = open_memory_stream("a"), open_memory_stream("b")
-    source = asyncio.create_task(MergedStreamsSource(joined, [one], configured_filter()).run())
+    source = asyncio.create_task(merge(joined, [one], configured_filter()).run())
     await asyncio.sleep(0)
     one.accept_events([item("e1")], "us")
     one.close()

@@ -94,6 +94,24 @@ async def test_relay_resumes_after_last_event_in_its_history():
     assert history_ids(local) == ["e1", "e2", "e3"]
 
 
+@pytest.mark.parametrize("earlier_ids", [[], ["e1"]])
+async def test_relay_without_keep_continues_from_its_position_file(tmp_path, earlier_ids):
+    upstream = open_memory_stream("events")
+    upstream.accept_events([item("old")], "us")
+    path = tmp_path / "relay.seen"
+    async with served(upstream) as (url, _):
+        local, _ = relay_of(f"{url}/events")
+        async with run_background_task(RemoteStreamSource(local, PathsConfig(), path).run()):
+            await until(path.exists)
+            upstream.accept_events([item(event_id) for event_id in earlier_ids], "us")
+            await until(lambda: history_ids(local) == earlier_ids)
+        upstream.accept_events([item("e2"), item("e3")], "us")
+        restarted, _ = relay_of(f"{url}/events")
+        async with run_background_task(RemoteStreamSource(restarted, PathsConfig(), path).run()):
+            await until(lambda: "e3" in history_ids(restarted))
+    assert history_ids(restarted) == ["e2", "e3"]
+
+
 async def test_upstream_notice_of_lost_events_is_forwarded_and_logged(caplog):
     upstream = open_memory_stream("events")
     async with served(upstream) as (url, server):

@@ -14,6 +14,7 @@ from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Failure, Notification, Query, Update
 from triplewire.broker.wire.subscribe import decode_broker_message
+from triplewire.gates.stream.sources.reader import HistoryReader
 from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -112,9 +113,26 @@ async def test_subscription_ended_by_an_error_is_recreated_and_publishes_its_ful
         (inbox,) = broker.scheduler._send_queues._queues_by_subscriber.values()
         spuid = history_ids(stream)[0].partition("#")[0]
         inbox.put(Failure("subscription_failed", 500, "it failed", spuid=spuid))
-        await until(lambda: len(stream.history) == 2)
+        await until(lambda: len(stream.history) == 3)
     assert source.successful_subscribe_count == 2
-    assert [each.event_type for each in items(stream)] == ["first", "first"]
+    assert [each.event_type for each in items(stream)] == ["first", "Triplewire-Gap", "first"]
+
+
+async def test_changes_are_not_coalesced_while_the_stream_is_full(broker):
+    stream = open_memory_stream("answers", history_items=1)
+    limits = LimitsConfig(send_queue_messages=2, send_queue_bytes=100, send_s=0.001)
+    source = SparqlSubscriptionSource(stream, Query("SELECT ?v { ?s <urn:v> ?v }"), broker.scheduler, limits)
+    blocking_reader = HistoryReader(stream)
+    async with run_background_task(source.run()):
+        await until(lambda: len(stream.history) == 1)
+        event_types = []
+        stream.add_event_listener(lambda batch: event_types.extend(entry.event.event_type for entry in batch.entries))
+        for _ in range(10):
+            await broker.scheduler.submit(Update("INSERT DATA { <urn:s> <urn:v> 1 }"))
+            await broker.scheduler.submit(Update("DELETE DATA { <urn:s> <urn:v> 1 }"))
+        blocking_reader.close()
+        await until(lambda: len(event_types) >= 20)
+    assert event_types == ["added", "removed"] * 10
 
 
 async def test_cancelling_the_task_that_publishes_query_results_ends_its_subscription(broker):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import random
 import threading
 
@@ -17,13 +16,14 @@ from support.streams import history_ids, open_memory_stream, run_background_task
 from support.waiting import until, wait_until
 
 from triplewire.broker.config import StreamConfig
-from triplewire.broker.errors import EngineError, Overloaded
+from triplewire.broker.errors import EndpointUnavailable, EngineError, Overloaded, StoreError
 from triplewire.broker.model import UpdateResult
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import encode_event
+from triplewire.gates.stream.sources.checkpoint import ReaderCheckpoint
 from triplewire.gates.stream.sources.store_sink import (
+    MAX_EVENTS_BEFORE_FIRST_RDF,
     MAX_UNSTORED_EVENTS,
-    StoredEventsCheckpoint,
     StoreSink,
 )
 from triplewire.gates.stream.stream import open_stream
@@ -72,6 +72,7 @@ async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
         assert len(rows) == 4
         assert len({row[0] for row in rows}) == 4
         assert (feed.failed_event_count, len(feed.history)) == (1, 5)
+        assert "e5" in feed.problem
     finally:
         await broker.scheduler.close()
 
@@ -130,7 +131,7 @@ async def test_unstored_events_are_not_evicted(bounds):
         await until(lambda: not feed.unstored_event_count)
     reported = [int(line.split('"')[1]) for write in writes.texts for line in write.triples.splitlines()]
     assert reported == list(range(500))
-    assert (feed.stored_event_count, feed.missed_event_count) == (500, 0)
+    assert feed.stored_event_count == 500
     assert len(feed.history) <= 50
     assert not feed.history.exceeds_size_limits
 
@@ -151,14 +152,36 @@ async def test_publisher_is_refused_while_history_exceeds_byte_limit():
         await until(lambda: feed.stored_event_count == 3)
 
 
-async def test_events_evicted_before_storing_are_counted_as_missed():
+async def test_events_wait_for_a_failing_store():
     writes = FakeWriter()
-    feed = store_sink(writes, history_items=2)
-    feed.history.get_last_evictable_event_number = lambda: math.inf
-    await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(5)], "us")
+    writes.failures = [StoreError("the disk is full"), EndpointUnavailable("no response")]
+    feed = store_sink(writes)
+    await feed.publish([item("e1")], "us")
     async with run_background_task(feed.run()):
         await until(lambda: not feed.unstored_event_count)
-    assert (feed.missed_event_count, feed.stored_event_count) == (3, 2)
+    assert (feed.stored_event_count, feed.failed_event_count, feed.problem) == (1, 0, "")
+
+
+async def test_stream_without_any_rdf_is_a_problem_until_its_first_rdf_event():
+    feed = store_sink(FakeWriter())
+    async with run_background_task(feed.run()):
+        await feed.publish([item(f"e{n}", syntax="text/plain") for n in range(MAX_EVENTS_BEFORE_FIRST_RDF)], "us")
+        await until(lambda: "text/plain" in feed.problem)
+        await feed.publish([item("rdf"), item("text", syntax="text/plain")], "us")
+        await until(lambda: not feed.unstored_event_count)
+    assert not feed.problem
+
+
+async def test_retry_after_a_restart_of_a_stream_without_keep_stores_the_same_triples():
+    writes = FakeWriter()
+    for _ in range(2):
+        feed = store_sink(writes)
+        await feed.publish([item("e1", b"[] <urn:p> 1 ."), item("e2", b"[] <urn:p> 1 .")], "us")
+        async with run_background_task(feed.run()):
+            await until(lambda feed=feed: not feed.unstored_event_count)
+    first, second = (write.triples for write in writes.texts)
+    assert first == second
+    assert len({line for line in first.splitlines() if line.startswith("<urn:uuid:")}) == 2
 
 
 async def test_write_to_an_overloaded_store_is_retried_and_an_event_it_rejects_is_skipped():
@@ -199,7 +222,7 @@ class PersistentSink:
         config = StreamConfig(keep=True, **settings)
         self.stream = open_stream("events", config, asyncio.get_running_loop(), folder=folder, heartbeat_after_s=0)
         last = self.stream.history.last_event_number
-        self.mark = StoredEventsCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
+        self.mark = ReaderCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
         self.feed = StoreSink(self.stream, GRAPH, writes, 100, self.mark)
 
     async def stores(self, count):
@@ -247,7 +270,7 @@ async def test_unstored_events_beyond_the_history_limit_are_all_stored_after_res
     after = PersistentSink(tmp_path, writes, history_items=10)
     assert after.feed.unstored_event_count == 99
     await after.stores(99)
-    assert (after.feed.missed_event_count, len(after.stream.history)) == (0, 10)
+    assert len(after.stream.history) == 10
     after.die()
 
 
