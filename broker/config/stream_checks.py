@@ -23,7 +23,7 @@ _REQUIRED_SETTINGS_BY_STREAM_KIND = {
     "relay": ("url",),
 }
 # The settings that apply only to certain kinds of stream.
-_ALLOWED_SETTINGS_BY_STREAM_KIND = {
+ALLOWED_SETTINGS_BY_STREAM_KIND = {
     "publish": ("overlay",),
     "subscription": ("query", "jsap", "id", "bindings", "default_graphs", "named_graphs"),
     "join": ("of",),
@@ -105,8 +105,8 @@ def _check_settings_match_stream_kind(path: str, stream: StreamConfig) -> None:
         raise ConfigError(f"{path}: a {stream.kind} needs {' or '.join(needed)}")
     if stream.kind == "filter" and not stream.of:
         raise ConfigError(f"{path}: a filter needs `of`, the streams to filter")
-    inapplicable = {setting for settings in _ALLOWED_SETTINGS_BY_STREAM_KIND.values() for setting in settings} - {
-        *_ALLOWED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())
+    inapplicable = {setting for settings in ALLOWED_SETTINGS_BY_STREAM_KIND.values() for setting in settings} - {
+        *ALLOWED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())
     }
     for setting in sorted(inapplicable):
         if getattr(stream, setting):

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from triplewire.broker.config.connector_kinds import INPUT_KINDS, OUTPUT_KINDS
+from triplewire.broker.config.stream_checks import ALLOWED_SETTINGS_BY_STREAM_KIND
 
 from . import rows
 from .row import COLUMNS, Row
@@ -30,6 +31,7 @@ def list_kinds():
     return [
         *(("input", kind.name) for kind in INPUT_KINDS),
         *(("output", kind.name) for kind in OUTPUT_KINDS),
+        *(("stream", kind) for kind in ALLOWED_SETTINGS_BY_STREAM_KIND),
         *(("copy", role) for role in ("follower", "replica", "writer")),
         *(("history", source) for source in ("local", "replicated")),
     ]
