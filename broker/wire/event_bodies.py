@@ -77,11 +77,23 @@ def _validate_n3_syntax(body: bytes) -> None:
         raise ItemError(f"is not valid RDF in N3 syntax: {ascii(str(error))[1:-1]:.300}", "body") from error
 
 
-def parse_body_quads(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:
-    """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply."""
+def parse_body_quads(body: bytes, format_: RdfFormat, max_chars: int | None = None) -> tuple[Quad, ...]:
+    """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply.
+
+    The result is also empty if the quads would take more than `max_chars` with their prefixes written out.
+    """
     try:
         check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)
-        return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI))
+        parser = pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI)
+        if max_chars is None:
+            return tuple(parser)
+        quads = []
+        for quad in parser:
+            max_chars -= len(str(quad))
+            if max_chars < 0:
+                return ()
+            quads.append(quad)
+        return tuple(quads)
     except (BrokerError, ValueError, SyntaxError):  # Oxigraph raises SyntaxError.
         return ()
 

@@ -8,6 +8,7 @@ from itertools import count
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.stream import Stream
 
 SINCE_1970 = 1_767_225_600.0  # 2026-01-01T00:00:00Z
@@ -131,6 +132,13 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     stream = Stream(config, history, loop, source_id=source_id, idle_before_heartbeat_s=silence_s)
     stream.perf_counter_clock = loop.time
     return stream
+
+
+def filter_past_events(view, loop):
+    """Make a filtered view search the whole history of its stream, and return the view."""
+    view.start_replay(ReplayParameters("unknown", None))
+    loop.settle()
+    return view
 
 
 def join(feed, last_seen, limit):

@@ -51,7 +51,6 @@ class EventStreamPort:
             limits,
             settings,
             get_filtered_feed=self._filtered_feed_cache.get_feed,
-            preload_filtered_feed=self._filtered_feed_cache.create_and_backfill_feed,
             render_stream_list=self._render_stream_listing,
             accounts=LocalQuotaAccounts(quotas, limits),
             origin_policy=origin_policy,

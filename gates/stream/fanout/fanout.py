@@ -4,7 +4,8 @@ A batch is encoded once, compressed once per compression group, framed once, and
 consumer with too much buffered data is skipped, always between two batches, so it never receives half a
 batch. When its buffer is empty, it catches up from the history, chunk by chunk, and becomes live again. A new
 consumer that requests past events is handled the same way: it starts at an earlier position. Consumers at the same
-position share the chunks.
+position share the chunks. With a filter, a consumer also waits whenever it reaches past events that the filter has not
+checked yet.
 
 If events that a consumer still needs have been evicted from the history, its response ends. When it
 reconnects, it learns that events may be missing.
@@ -24,6 +25,7 @@ from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.views import FilteredFeed
 from triplewire.gates.stream.formats import StreamFormat
 from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.responses import build_streaming_response_head, encode_http_chunk
@@ -79,6 +81,8 @@ class StreamFanout:
             feed.add_event_listener if sends_events_immediately else feed.add_batch_listener
         )(self._send_batch_to_consumers)
         self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
+        self._filtered_feed = feed if isinstance(feed, FilteredFeed) else None
+        self._remove_progress_listener: Callable[[], None] | None = None
 
     def __len__(self) -> int:
         return sum(map(len, self._broadcasters))
@@ -109,7 +113,22 @@ class StreamFanout:
             output = WireFormatBroadcaster(self, key)
             self._broadcasters += (output,)
         position = batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
+        if self._filtered_feed is not None and (start := self._filtered_feed.start_replay(replay)) is not None:
+            position = min(position, start)
         return output.add_consumer(transport, position, head)
+
+    def find_first_unchecked_number(self, position: int) -> int | None:
+        """Return the number of the first event after `position` that the feed's filter has yet to check, or None."""
+        return None if self._filtered_feed is None else self._filtered_feed.find_first_unchecked_number(position)
+
+    def continue_after_filtering(self) -> None:
+        """Let the consumers that are catching up continue whenever the feed's filter has checked more events."""
+        if self._filtered_feed is not None and self._remove_progress_listener is None:
+            self._remove_progress_listener = self._filtered_feed.add_progress_listener(self._continue_catching_up)
+
+    def _continue_catching_up(self) -> None:
+        for output in self._broadcasters:
+            output.continue_catching_up()
 
     def on_consumer_disconnected(self, consumer: HttpConsumer) -> None:
         """Report a disconnected consumer to the `on_disconnect` callback that was given to the constructor."""
@@ -119,6 +138,8 @@ class StreamFanout:
         """Unregister the callbacks through which the stream reports its new events and its end."""
         self._remove_batch_listener()
         self._remove_close_listener()
+        if self._remove_progress_listener is not None:
+            self._remove_progress_listener()
 
     def end_all_responses(self) -> None:
         """End the responses of all consumers."""
@@ -176,7 +197,7 @@ class WireFormatBroadcaster:
         self._shared_compressors: SharedCompressorPool[ConsumerBroadcastSet] | None = None
         self._catching_up_consumers: dict[HttpConsumer, None] = {}
         self._closing_consumers: ConsumerBroadcastSet | None = None  # were sent the end of the response
-        self._consumers_ahead_of_last_batch: list[HttpConsumer] = []
+        self._consumers_ahead_of_last_batch: dict[HttpConsumer, None] = {}
         # By start position; cleared by each batch.
         self._temporary_replay_chunks: dict[int, EncodedReplayChunk] = {}
         # Complete compressed chunks, cached for as long as their events are in the history.
@@ -234,7 +255,7 @@ class WireFormatBroadcaster:
                 audience.remove(consumer)
                 self._skip_slow_consumer(consumer, previous_number)
         ahead_consumers = self._consumers_ahead_of_last_batch
-        self._consumers_ahead_of_last_batch = []
+        self._consumers_ahead_of_last_batch = {}
         for consumer in ahead_consumers:
             if consumer in self._catching_up_consumers:
                 self.send_missed_events(consumer)
@@ -251,10 +272,18 @@ class WireFormatBroadcaster:
                 return
             replay_chunk = self._get_replay_chunk(consumer.last_sent_event_number)
             if not replay_chunk.data:
-                self._finish_consumer_catch_up(consumer)
+                if self._fanout.find_first_unchecked_number(consumer.last_sent_event_number) is None:
+                    self._finish_consumer_catch_up(consumer)
+                else:
+                    self._fanout.continue_after_filtering()
                 return
             consumer.last_sent_event_number = replay_chunk.last_event_number
             consumer.transport.write(replay_chunk.data)
+
+    def continue_catching_up(self) -> None:
+        """Send the past events that have become available to all consumers that lack them."""
+        for consumer in tuple(self._catching_up_consumers):
+            self.send_missed_events(consumer)
 
     @property
     def max_write_buffer_bytes(self) -> int:
@@ -337,7 +366,7 @@ class WireFormatBroadcaster:
     def _finish_consumer_catch_up(self, consumer: HttpConsumer) -> None:
         if consumer.last_sent_event_number > self._fanout.last_sent_event_number:
             # The consumer has already seen pending events. It gets the rest when their batch is sent.
-            self._consumers_ahead_of_last_batch.append(consumer)
+            self._consumers_ahead_of_last_batch[consumer] = None
             return
         del self._catching_up_consumers[consumer]
         if not self._catching_up_consumers:
@@ -353,7 +382,7 @@ class WireFormatBroadcaster:
             replay_chunk = self._build_replay_chunk(position)
             if replay_chunk.is_full and self.response_encoding.uses_deflate:
                 self._cache_replay_chunk(position, replay_chunk)
-            else:
+            elif replay_chunk.data:
                 if len(self._temporary_replay_chunks) >= _MAX_TEMPORARY_REPLAY_CHUNKS:
                     self._temporary_replay_chunks.clear()
                 self._temporary_replay_chunks[position] = replay_chunk
@@ -376,9 +405,9 @@ class WireFormatBroadcaster:
             self._replay_cache_bytes -= len(self._cached_replay_chunks.pop(position).data)
 
     def _build_replay_chunk(self, position: int) -> EncodedReplayChunk:
-        missed = self._fanout.feed.history.entries_after_event_number(
-            position, up_to=self._fanout.last_sent_event_number
-        )
+        unchecked_number = self._fanout.find_first_unchecked_number(position)
+        up_to = self._fanout.last_sent_event_number if unchecked_number is None else unchecked_number - 1
+        missed = self._fanout.feed.history.entries_after_event_number(position, up_to=up_to)
         count = size = 0
         is_complete = False
         while count < len(missed) and not is_complete:

@@ -5,12 +5,18 @@ OPTIONAL, UNION, MINUS, FILTER with EXISTS and with functions that do not length
 single predicates. Rejected are features that compute new values (BIND, VALUES, sub-SELECT, REPLACE, ...; forty nested
 CONCATs exhaust any memory) and features that read data outside the event (SERVICE, GRAPH).
 
-An allowed query with k patterns takes at most n**k steps of about 0.3 us on n triples. An event for which
-that exceeds `MAX_EVALUATION_STEPS` does not pass. Each path step, and each `*` or `+`, counts as a pattern.
+An allowed query with k patterns takes at most n**k steps of about 0.3 us on n triples. Each path step, and each `*`
+or `+`, counts as a pattern. Usually, the bound is far lower: a pattern with a constant predicate matches only the
+triples with that predicate, and each combination of matches is followed by a lookup among at most n triples.
+
+If both bounds exceed `MAX_EVALUATION_STEPS`, the query is not evaluated. The event then passes if it has all the terms
+that the query requires, because a consumer can discard an event, but cannot notice one that it never gets.
 """
 
 from __future__ import annotations
 
+import logging
+import math
 from dataclasses import dataclass
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, Store, parse
@@ -25,8 +31,10 @@ from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
-from .index_keys import Requirement, build_term_key, merge_alternatives
+from .index_keys import Requirement, build_term_key, list_body_keys, merge_alternatives
 from .parsed_event import ParsedEvent
+
+log = logging.getLogger("triplewire.gates.stream")
 
 MAX_EVALUATION_STEPS = 1_000_000
 _ALLOWED_FUNCTION_NAMES_TEXT = """
@@ -52,20 +60,40 @@ class AskFilter:
     query_text: str
     triple_pattern_count: int
     requirements: tuple[Requirement, ...] = ()
+    predicates: tuple[NamedNode, ...] = ()  # of each pattern that has a constant one
 
     def list_requirements(self) -> list[Requirement]:
         """Return requirements for the terms without which the query cannot be true."""
         return list(self.requirements)
 
     def accepts_event(self, parsed: ParsedEvent) -> bool:
-        """Return whether the query is true for the event's graph. Events with no or too many triples do not pass."""
+        """Return whether the query is true for the event's graph. If that takes too long, return whether it may be."""
         size = len(parsed.quads)
-        if not size or size**self.triple_pattern_count > MAX_EVALUATION_STEPS:
+        if not size:
             return False
+        if size**self.triple_pattern_count > MAX_EVALUATION_STEPS and self._bound_steps(parsed) > MAX_EVALUATION_STEPS:
+            return self._accepts_unevaluated_event(parsed)
         try:
             return bool(run_translated_query(parsed.body_as_rdf_store, self.query_text))
         except (ValueError, RuntimeError, OSError):  # For example, a regular expression is too large.
             return False
+
+    def _bound_steps(self, parsed: ParsedEvent) -> int:
+        size = len(parsed.quads)
+        # Adding 1 makes the product also a bound for the sums of UNION and OPTIONAL.
+        combinations = math.prod(parsed.triple_count_by_predicate[predicate] + 1 for predicate in self.predicates)
+        return size * combinations * math.prod([size] * (self.triple_pattern_count - len(self.predicates)))
+
+    def _accepts_unevaluated_event(self, parsed: ParsedEvent) -> bool:
+        keys = set(list_body_keys(parsed))
+        if any(keys.isdisjoint(requirement) for requirement in self.requirements):
+            return False
+        log.warning(
+            "the filter %.200r passes the event %.60s unchecked, because it has too many triples",
+            self.query_text,
+            parsed.event.event_id,
+        )
+        return True
 
 
 def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
@@ -86,7 +114,16 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:
         raise MalformedRequest(f"ask can't be evaluated: {error!s:.300}") from error
-    return AskFilter(translated, max(1, pattern_count), tuple(_find_requirements(parsed.syntax_tree.where)))
+    requirements = tuple(_find_requirements(parsed.syntax_tree.where))
+    return AskFilter(translated, max(1, pattern_count), requirements, tuple(_list_predicates(parsed.syntax_tree)))
+
+
+def _list_predicates(query: tree.Select) -> list[NamedNode]:
+    """Return the predicate of each triple pattern that has a single, constant one."""
+    blocks = (node for node in tree.walk(query) if isinstance(node, tree.TriplesBlock))
+    paths = (path for block in blocks for _, path, _ in block.triple_patterns)
+    terms = (_parse_constant(path.predicate) for path in paths if isinstance(path, tree.PredicatePath))
+    return [term for term in terms if isinstance(term, NamedNode)]
 
 
 def _find_requirements(group: tree.GroupGraphPattern) -> list[Requirement]:
@@ -113,18 +150,23 @@ def _require_term(node: tree.SubjectOrObject) -> list[Requirement]:
 
     Typed literals have none, because Oxigraph matches `1` with `01`.
     """
+    term = _parse_constant(node)
+    return [] if term is None else [(build_term_key(term),)]
+
+
+def _parse_constant(node: tree.SubjectOrObject) -> NamedNode | Literal | None:
+    """Return the term for an IRI or a string without a datatype, and None for any other node."""
     if (
         not isinstance(node, tree.Constant)
         or node.kind not in {tree.TermKind.IRI, tree.TermKind.STRING}
         or node.language_or_datatype_suffix.startswith("^^")
     ):
-        return []
+        return None
     try:
         (quad,) = parse(f"<x:s> <x:p> {node.text} .", format=RdfFormat.TURTLE)
     except (ValueError, SyntaxError):
-        return []
-    term = quad.object
-    return [(build_term_key(term),)] if isinstance(term, NamedNode | Literal) else []
+        return None
+    return quad.object if isinstance(quad.object, NamedNode | Literal) else None
 
 
 def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtension]) -> int:

@@ -1,73 +1,72 @@
-"""The search of a stream's history for the events that pass a new filter."""
+"""The search of a stream's past events for those that pass a filter."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
 
 from .filters import UrlParameterFilter
 from .index import PastEventKeys
 from .index_keys import Requirement
 from .parsed_event import ParsedEvent
 
-_MAX_BACKFILL_S = 0.5  # in total for a filter
 _ENTRIES_PER_KEY_SEARCH = 512
 
 
 class Backfill:
-    """A search for the past events that pass a filter. It runs in steps, newest events first, and has a time limit."""
+    """A search of consecutive past events, oldest first, which runs in steps.
+
+    It holds the entries itself. A consumer that resumes at the start of a full history would otherwise lose them to
+    the next event.
+    """
 
     def __init__(
         self,
-        history: StreamHistory,
+        entries: Sequence[StreamEntry],
         event_filter: UrlParameterFilter,
         requirement: Requirement,
         past_keys: PastEventKeys,
     ) -> None:
-        # Oldest first. The caller appends the matching events that arrive during the search.
-        self.matching_entries: deque[StreamEntry] = deque()
-        self.evaluation_count = 0
+        self.last_event_number = entries[-1].event_number
         self._filter = event_filter
         self._requirement = requirement
         self._past_keys = past_keys
-        self._unsearched_entries = [*history]
-        self._candidates: list[StreamEntry] = []  # newer than the unsearched entries
-        self._remaining_s = _MAX_BACKFILL_S
+        self._entries = entries
+        self._next_index = 0
+        self._candidates: deque[StreamEntry] = deque()  # from before that index
 
     @property
-    def newest_unchecked_entry(self) -> StreamEntry | None:
-        """The entry at which the search has stopped, or None if it has covered the whole history."""
-        entries = self._candidates or self._unsearched_entries
-        return entries[-1] if entries else None
+    def next_event_number(self) -> int | None:
+        """The number of the oldest event that has not been checked, or None if the search is complete."""
+        if self._candidates:
+            return self._candidates[0].event_number
+        return self._entries[self._next_index].event_number if self._next_index < len(self._entries) else None
 
-    def run_step(self, max_duration_s: float, clock: Callable[[], float]) -> bool:
-        """Search for about `max_duration_s` at most. Return whether the search is complete or has run out of time."""
-        started_at = clock()
-        deadline = started_at + min(max_duration_s, self._remaining_s)
-        while self.newest_unchecked_entry is not None:
-            if self._candidates:
-                self._check_entry(self._candidates.pop())
-            else:
-                entries = self._unsearched_entries[-_ENTRIES_PER_KEY_SEARCH:]
-                del self._unsearched_entries[-_ENTRIES_PER_KEY_SEARCH:]
-                self._candidates = self._past_keys.select_candidates(entries, self._requirement)
-            if clock() > deadline:
+    def run_step(self, is_time_over: Callable[[], bool]) -> list[StreamEntry]:
+        """Continue the search until it is complete or `is_time_over`, and return the entries that have passed."""
+        matches = []
+        while self.next_event_number is not None:
+            if not self._candidates:
+                entries = self._entries[self._next_index : self._next_index + _ENTRIES_PER_KEY_SEARCH]
+                self._next_index += len(entries)
+                self._candidates.extend(self._past_keys.select_candidates(entries, self._requirement))
+            elif self._accepts_entry(entry := self._candidates.popleft()):
+                matches.append(entry)
+            if is_time_over():
                 break
-        self._remaining_s -= clock() - started_at
-        return self.newest_unchecked_entry is None or self._remaining_s <= 0
+        return matches
 
-    def _check_entry(self, entry: StreamEntry) -> None:
-        # The keys of a gap marker are not cached, so that it is a candidate for every filter.
-        if entry.event.event_type != GAP_EVENT_TYPE:
-            parsed = ParsedEvent(entry.event)
-            if not self._past_keys.select_candidates([entry], self._requirement):
-                return  # Another filter's search has cached the keys meanwhile.
-            self._past_keys.add(entry.event_number, parsed)
-            self.evaluation_count += 1
-            if not self._filter.accepts_event(parsed):
-                return
-        self.matching_entries.appendleft(entry)
+    def _accepts_entry(self, entry: StreamEntry) -> bool:
+        if entry.event.event_type == GAP_EVENT_TYPE:
+            return True
+        if not self._past_keys.select_candidates([entry], self._requirement):
+            return False  # Another filter's search has cached the keys meanwhile.
+        parsed = ParsedEvent(entry.event)
+        self._past_keys.add(entry.event_number, parsed)
+        # The keys are cached now, and may spare the evaluation.
+        return bool(self._past_keys.select_candidates([entry], self._requirement)) and self._filter.accepts_event(
+            parsed
+        )

@@ -10,9 +10,10 @@ event only once for all filters.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Generic, TypeVar
 
+from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.history import StreamHistory
 
@@ -93,8 +94,8 @@ class PastEventKeys:
         self._keys_by_event_number: dict[int, str] = {}
 
     def add(self, event_number: int, parsed: ParsedEvent) -> None:
-        """Cache the keys of an event, unless they are too long."""
-        if event_number in self._keys_by_event_number:
+        """Cache the keys of an event, unless they are too long, or it is a gap marker, which passes every filter."""
+        if event_number in self._keys_by_event_number or parsed.event.event_type == GAP_EVENT_TYPE:
             return
         if len(self._keys_by_event_number) > 2 * len(self._history):
             first_number = self._history.first_event_number
@@ -105,7 +106,7 @@ class PastEventKeys:
         if len(keys) <= _ALWAYS_CACHED_CHARS + _MAX_CACHED_CHARS_PER_BODY_BYTE * len(parsed.event.body):
             self._keys_by_event_number[event_number] = keys
 
-    def select_candidates(self, entries: list[StreamEntry], requirement: Requirement) -> list[StreamEntry]:
+    def select_candidates(self, entries: Sequence[StreamEntry], requirement: Requirement) -> list[StreamEntry]:
         """Return, in order, the entries that may meet a requirement. This includes all whose keys are not cached."""
         get_keys = self._keys_by_event_number.get
         candidates = {

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 import types
+from collections import Counter
 from collections.abc import Mapping
 from functools import cached_property
 
-from pyoxigraph import Quad, RdfFormat, Store
+from pyoxigraph import NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
+
+log = logging.getLogger("triplewire.gates.stream")
 
 RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
     {
@@ -24,8 +28,9 @@ RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
         "application/n-quads": RdfFormat.N_QUADS,
     }
 )
-# Filters run on the event loop, so parsing a larger body would delay all other clients.
-MAX_PARSED_BODY_BYTES = 256 * 1024
+# A long prefix can make a body's terms fill any memory. Measuring them takes time, so only large bodies are measured.
+_LARGE_BODY_BYTES = 256 * 1024
+_MAX_EXPANDED_CHARS_PER_BODY_BYTE = 32
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
@@ -44,13 +49,18 @@ class ParsedEvent:
 
     @cached_property
     def quads(self) -> tuple[Quad, ...]:
-        """The quads in the body. Empty if the body is not valid RDF or exceeds `MAX_PARSED_BODY_BYTES`."""
+        """The quads in the body. Empty if the body is not valid RDF."""
         return tuple(_parse_body(self.event))
 
     @cached_property
     def iris(self) -> frozenset[str]:
         """The IRIs in the body, including datatype IRIs."""
         return frozenset(iri for quad in self.quads for iri in iter_iris(quad))
+
+    @cached_property
+    def triple_count_by_predicate(self) -> Counter[NamedNode]:
+        """The number of triples in the body that have each predicate."""
+        return Counter(quad.predicate for quad in self.quads)
 
     @cached_property
     def body_as_rdf_store(self) -> Store:
@@ -62,6 +72,15 @@ class ParsedEvent:
 
 def _parse_body(event: Item) -> tuple[Quad, ...]:
     format_ = rdf_format(event.syntax)
-    if format_ is None or len(event.body) > MAX_PARSED_BODY_BYTES:
+    if format_ is None:
         return ()
-    return parse_body_quads(event.body, format_)
+    if len(event.body) <= _LARGE_BODY_BYTES:
+        return parse_body_quads(event.body, format_)
+    quads = parse_body_quads(event.body, format_, _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body))
+    if not quads:
+        log.warning(
+            "filters cannot read the %s of the event %.60s: it is invalid or expands too much",
+            format_.name,
+            event.event_id,
+        )
+    return quads

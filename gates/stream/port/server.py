@@ -9,7 +9,7 @@ import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
@@ -31,6 +31,7 @@ from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, StreamQuotaReservation
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.views import FilteredFeed
 from triplewire.gates.stream.requests import (
     ALLOWED_METHODS_BY_ENDPOINT,
     RequestTarget,
@@ -54,8 +55,6 @@ from .publishing import PublishHandler, RequestBodyQuotaMeter
 
 # Returns the filtered view of a feed for a URL's filter parameters.
 FilteredFeedLookup: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
-# Prepares that view, so that the selector returns without blocking.
-FilteredFeedPreloader: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
 # Returns the body and media type of the list of streams, given Host, scheme, Accept and the client's access.
 RenderStreamListCallback: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
@@ -81,7 +80,6 @@ class StreamServer:
         config: StreamGateConfig,
         *,
         get_filtered_feed: FilteredFeedLookup | None = None,
-        preload_filtered_feed: FilteredFeedPreloader | None = None,
         render_stream_list: RenderStreamListCallback | None = None,
         accounts: QuotaAccounts | None = None,
         origin_policy: OriginPolicy | None = None,
@@ -92,7 +90,6 @@ class StreamServer:
         self._authenticator = authenticator
         self._origin_policy = origin_policy
         self._get_filtered_feed = get_filtered_feed
-        self._preload_filtered_feed = preload_filtered_feed
         self._render_stream_list = render_stream_list
         self._quota_accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
         self._publish_handler = PublishHandler(config, limits)
@@ -333,11 +330,8 @@ class StreamServer:
         target = request.parse_stream_and_endpoint()
         access.require_scope(Scope.SUBSCRIBE)
         self._check_may_consume(access, target.stream_name)
-        filter_parameters = request.filter_parameters()
-        if filter_parameters and self._preload_filtered_feed is not None:
-            await self._preload_filtered_feed(self._find_feed(target), filter_parameters)
         if target.endpoint == "long-polling" and not request.is_websocket:
-            return self._handle_long_poll(connection, request, self._feed_for_reading(request, access))
+            return self._handle_long_poll(connection, request, await self._prepare_feed(request, access, is_poll=True))
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
             feed = self._feed_for_reading(request, access)
@@ -347,18 +341,30 @@ class StreamServer:
         client = access.client_id
         address = connection.client_address
         if not self._quota_accounts.has_limits_for(client, address):
-            self._start_consumer(connection, request, access, mode)
+            await self._start_consumer(connection, request, access, mode)
             return None
         quota_slot = StreamQuotaReservation(self._quota_accounts, ("subscriptions", client, address))
         try:
             await quota_slot.wait_acquired()
-            self._start_consumer(connection, request, access, mode, quota_slot)
+            await self._start_consumer(connection, request, access, mode, quota_slot)
         except BaseException:
             quota_slot.release()
             raise
         return None
 
-    def _start_consumer(
+    async def _prepare_feed(self, request: StreamRequest, access: Access, *, is_poll: bool) -> Feed:
+        """Return the feed that a request reads, after filtering the past events that cannot be sent bit by bit.
+
+        The caller must use the feed at once, because a filtered view without consumers can be evicted.
+        """
+        feed = self._feed_for_reading(request, access)
+        if isinstance(feed, FilteredFeed):
+            replay = request.replay_parameters()
+            if is_poll or replay.max_past_events is not None:
+                await feed.complete_replay(replay)
+        return feed
+
+    async def _start_consumer(
         self,
         connection: StreamPortConnection,
         request: StreamRequest,
@@ -366,7 +372,7 @@ class StreamServer:
         mode: DeliveryMode,
         *quota_slots: StreamQuotaReservation,
     ) -> None:
-        feed = self._feed_for_reading(request, access)
+        feed = await self._prepare_feed(request, access, is_poll=False)
         replay = request.replay_parameters()
         target = request.parse_stream_and_endpoint()
         if connection.is_disconnected:

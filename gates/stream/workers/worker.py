@@ -243,7 +243,6 @@ class StreamWorker:
             message.limits,
             message.config,
             get_filtered_feed=filtered_feeds.get_feed,
-            preload_filtered_feed=filtered_feeds.create_and_backfill_feed,
             render_stream_list=lambda host, scheme, *arguments: directory.render(
                 url or f"{scheme}://{host}", *arguments
             ),

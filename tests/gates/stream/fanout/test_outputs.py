@@ -195,7 +195,7 @@ async def test_consumers_resuming_from_the_same_event_share_the_compressed_repla
             await port.follow("/events/compressed?last-seen=9")
         (fanout,) = fanouts(port)
         (output,) = fanout._broadcasters
-        assert len(output._temporary_replay_chunks) == 2  # the missed events, and the empty final chunk
+        assert len(output._temporary_replay_chunks) == 1
         assert len(output._shared_compressors) == 1
 
 

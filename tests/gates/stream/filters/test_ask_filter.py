@@ -104,14 +104,24 @@ def test_estimated_number_of_triple_patterns_in_a_query_is_exact_or_one_too_high
     assert least <= counted <= least + 1
 
 
-def test_event_is_filtered_out_if_evaluating_the_ask_query_on_it_would_cost_too_much():
+def test_event_passes_if_evaluating_the_ask_query_on_it_would_cost_too_much():
     product = "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
     ask_filter = parse_ask_filter(product, LIMITS)
-    assert not ask_filter.accepts_event(ParsedEvent(item("e", body)))
+    assert ask_filter.accepts_event(ParsedEvent(item("e", body)))
+    needs_other_term = parse_ask_filter(product.replace("?b0", "<urn:q>"), LIMITS)
+    assert not needs_other_term.accepts_event(ParsedEvent(item("e", body)))
     assert 100**ask_filter.triple_pattern_count > MAX_EVALUATION_STEPS
     # A query with one pattern is still evaluated for the same event.
-    assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).accepts_event(ParsedEvent(item("e", body)))
+    assert not parse_ask_filter("ASK { ?s ?p 700 }", LIMITS).accepts_event(ParsedEvent(item("e", body)))
+
+
+@pytest.mark.parametrize(("limit", "passes"), [(4, True), (5, False)])
+def test_query_with_many_patterns_is_evaluated_if_its_predicates_are_rare_in_the_event(limit, passes):
+    patterns = " . ".join(f"?s :p{n} ?v{n}" for n in range(6))
+    ask_filter = parse_ask_filter(f"PREFIX : <urn:> ASK {{ {patterns} FILTER(?v5 > {limit}) }}", LIMITS)
+    body = b"".join(b"<urn:s> <urn:p%d> %d .\n" % (n, n) for n in range(100))
+    assert ask_filter.accepts_event(ParsedEvent(item("e", body))) == passes
 
 
 def test_ask_filter_with_an_oversized_regular_expression_is_refused():

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.stepped import BatchRecorder, SteppedLoop, ids, item, join, join_now, stream_of
+from support.stepped import BatchRecorder, SteppedLoop, filter_past_events, ids, item, join, join_now, stream_of
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
-from triplewire.gates.stream.filters import filtered_feeds, filters, parsed_event
+from triplewire.gates.stream.filters import parsed_event
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.filters.views import FILTER_RETENTION_S
 
@@ -25,7 +25,7 @@ def loop():
 
 
 def filtered_feed_cache(loop, **config):
-    return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time)
+    return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time, loop.call_later)
 
 
 def unindexable(variable):
@@ -80,11 +80,11 @@ def test_rdf_is_parsed_once_for_all_filters(loop, monkeypatch):
     assert parsed == ["e1", "e2"]
 
 
-def test_new_filtered_stream_starts_with_the_matching_events_of_the_history(loop):
+def test_new_filtered_stream_replays_the_matching_events_of_the_history(loop):
     stream = stream_of(loop)
     stream.accept_events([alarm("e1"), item("e2"), alarm("e3"), alarm("e4")], "us")
     loop.settle()
-    filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
+    filtered = filter_past_events(filtered_feed_cache(loop).get_feed(stream, ALARM), loop)
     batch, position = join(filtered, "e3", None)
     assert (ids(batch), position) == (["e4"], 4)
     assert ids(join(filtered, None, 2)[0]) == ["e3", "e4"]
@@ -124,7 +124,7 @@ def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
         elif step == "advance":
             loop.advance(0.4)
         else:
-            filtered = cache.get_feed(stream, [("event-type", kind)])
+            filtered = filter_past_events(cache.get_feed(stream, [("event-type", kind)]), loop)
             first, position = join(filtered, None, 1000)
             got = ids(first)
             filtered.add_batch_listener(
@@ -228,76 +228,6 @@ def test_new_filter_over_the_filter_limit_gets_503_unless_an_unused_one_can_be_e
     assert len(cache) == 2
 
 
-def test_filter_that_evaluates_too_slowly_is_closed_and_temporarily_refused(loop, monkeypatch):
-
-    class Slow:
-        def list_requirements(self):
-            return []
-
-        def accepts_event(self, _):
-            loop.now += 0.3
-            return True
-
-    stream, cache = stream_of(loop), filtered_feed_cache(loop)
-    condition = filters._build_event_condition
-    monkeypatch.setattr(
-        filters,
-        "_build_event_condition",
-        lambda kind, *rest: Slow() if kind == "ask" else condition(kind, *rest),
-    )
-    slow, other = cache.get_feed(stream, [("ask", "x")]), cache.get_feed(stream, ALARM)
-    reader, fine = BatchRecorder(slow, loop), BatchRecorder(other, loop)
-    for number in range(5):
-        stream.accept_events([alarm(f"e{number}")], "us")
-        loop.settle()
-    assert (reader.closed, fine.closed) == (1, 0)
-    assert slow.closed
-    assert fine.heard == ["e0", "e1", "e2", "e3", "e4"]
-    with pytest.raises(Overloaded, match="too long"):
-        cache.get_feed(stream, [("ask", "x")])
-    loop.advance(FILTER_RETENTION_S + 1)
-    assert cache.get_feed(stream, [("ask", "x")]).closed is False
-
-
-def test_filtering_the_history_stops_at_its_time_limit_and_keeps_the_newest_events(loop, monkeypatch):
-    stream = stream_of(loop)
-    stream.accept_events([alarm(f"e{number}") for number in range(100)], "us")
-    loop.settle()
-
-    def passes(self, _):
-        loop.now += 0.1
-        return True
-
-    monkeypatch.setattr(
-        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "accepts_event", passes
-    )
-    kept = ids(filtered_feed_cache(loop).get_feed(stream, ALARM).history.select_events_to_replay("?").entries)
-    assert kept == [f"e{number}" for number in range(94, 100)]
-
-
-def test_creating_many_differently_filtered_streams_is_rate_limited(loop, monkeypatch):
-    stream = stream_of(loop)
-    stream.accept_events([alarm(f"e{number}") for number in range(10)], "us")
-    loop.settle()
-    cache = filtered_feed_cache(loop)
-    shared = cache.get_feed(stream, ALARM)
-
-    def passes(self, _):
-        loop.now += 0.04
-        return True
-
-    monkeypatch.setattr(
-        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "accepts_event", passes
-    )
-    for number in range(3):
-        cache.get_feed(stream, unindexable(number))
-    with pytest.raises(Overloaded, match="too many different filters"):
-        cache.get_feed(stream, unindexable("more"))
-    assert cache.get_feed(stream, ALARM) is shared
-    loop.advance(2)
-    assert cache.get_feed(stream, unindexable("more")).closed is False
-
-
 def test_filtered_stream_closes_when_the_underlying_stream_closes(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     filtered = cache.get_feed(stream, ALARM)
@@ -337,7 +267,7 @@ def test_consumer_can_resume_from_a_heartbeat_that_refers_to_a_filtered_out_even
     assert heartbeat.startswith("alive:")
     assert heartbeat.endswith(":e3")
     for each in (stream, other):
-        filtered = filtered_feed_cache(loop).get_feed(each, ALARM)
+        filtered = filter_past_events(filtered_feed_cache(loop).get_feed(each, ALARM), loop)
         assert ids(join(filtered, heartbeat, None)[0]) == []
         assert ids(filtered.history.select_events_to_replay(heartbeat, overlap_s=60.0)) == ["e1", "e2"]
         assert filtered.history.seconds_retained_before_event(
@@ -346,51 +276,3 @@ def test_consumer_can_resume_from_a_heartbeat_that_refers_to_a_filtered_out_even
         each.accept_events([alarm("e4"), item("e5")], "us")
         loop.settle()
         assert ids(join(filtered, heartbeat, None)[0]) == ["e4"]
-
-
-def slow_down(monkeypatch, loop, seconds):
-    """Make every filter evaluation take `seconds` on the loop's clock."""
-    asked = filters.UrlParameterFilter.accepts_event
-
-    def passes(self, each):
-        loop.now += seconds
-        return asked(self, each)
-
-    monkeypatch.setattr(filters.UrlParameterFilter, "accepts_event", passes)
-
-
-def test_last_seen_id_older_than_the_filtered_part_of_the_history_is_unknown(loop, monkeypatch):
-    slow_down(monkeypatch, loop, 0.3)
-    stream = stream_of(loop)
-    stream.accept_events([alarm("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
-    loop.settle()
-    filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
-    assert ids(filtered.history) == ["e4"]
-    assert ids(join(filtered, "e3", None)[0]) == ["e4"]
-    assert filtered.history.find_last_seen_event_number("e1") is None
-
-
-async def test_filtering_the_history_yields_to_the_event_loop_and_includes_events_added_meanwhile(
-    monkeypatch,
-):
-    monkeypatch.setattr(filtered_feeds, "_HISTORY_BACKFILL_STEP_S", 0.0)  # one event per step
-    loop = SteppedLoop()
-    slow_down(monkeypatch, loop, 0.001)
-    stream, cache = stream_of(loop, window_s=1.0, max_window_s=1.0), filtered_feed_cache(loop)
-    stream.accept_events([alarm("e0"), item("e1"), alarm("e2")], "us")
-    loop.settle()
-    ticks = 0
-    preparing = [asyncio.create_task(cache.create_and_backfill_feed(stream, ALARM)) for _ in range(2)]
-    while not all(task.done() for task in preparing):
-        await asyncio.sleep(0)
-        ticks += 1
-        if ticks == 1:
-            stream.accept_events([item("e3"), alarm("e4")], "us")
-            loop.settle()
-    assert ticks > 2
-    monkeypatch.setattr(filters.UrlParameterFilter, "accepts_event", None)  # must not be called again
-    filtered = cache.get_feed(stream, ALARM)
-    assert ids(filtered.history) == ["e0", "e2", "e4"]
-    reader = BatchRecorder(filtered, loop)
-    loop.advance(1.0)
-    assert reader.heard == ["e4"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from support.stepped import BatchRecorder, SteppedLoop, ids, item, join, stream_of
+from support.stepped import BatchRecorder, SteppedLoop, filter_past_events, ids, item, join, stream_of
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
@@ -73,7 +73,7 @@ def random_value(rng, name):
 
 
 def create_cache(loop, **config):
-    return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time)
+    return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time, loop.call_later)
 
 
 @pytest.mark.quick_cases(1)
@@ -89,7 +89,7 @@ def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
             loop.advance(rng.choice([0, 0.5, 40]))
         names = rng.choices([*FILTER_PARAMETER_NAMES, "ask", "ask", "ask"], k=rng.choice([1, 1, 2, 3]))
         parameters = [(name, random_value(rng, name)) for name in names]
-        view = cache.get_feed(stream, parameters)
+        view = filter_past_events(cache.get_feed(stream, parameters), loop)
         if rng.random() < 0.8:  # The other views are evicted from the index.
             consumers.append((parameters, view, ids(join(view, None, 100)[0]), BatchRecorder(view, loop)))
     loop.advance(2)
@@ -152,7 +152,7 @@ def test_resuming_after_eviction_is_exact_unless_a_gap_is_reported(seed):
         loop.settle()
         if rng.random() < 0.2:
             source = rng.choice("abc")
-            views[source] = cache.get_feed(stream, [("source", source)])
+            views[source] = filter_past_events(cache.get_feed(stream, [("source", source)]), loop)
         assert sum(len(view.history) for view in views.values()) <= 5
         for source, view in views.items():
             for position, seen in enumerate(events):

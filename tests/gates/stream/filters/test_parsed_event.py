@@ -7,7 +7,7 @@ from pyoxigraph import NamedNode
 from support.stepped import item
 
 from triplewire.gates.stream.filters import parsed_event
-from triplewire.gates.stream.filters.parsed_event import MAX_PARSED_BODY_BYTES, ParsedEvent, rdf_format
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent, rdf_format
 
 
 @pytest.mark.parametrize(
@@ -49,10 +49,11 @@ def test_iris_collected_from_an_event_body_include_the_datatypes_of_literals():
         ("text/turtle", b"\xff\xfe"),
         ("application/ld+json", b"[" * 5000),
         ("application/rdf+xml", b"<a>" * 500),
-        ("text/turtle", b"# " + b"x" * MAX_PARSED_BODY_BYTES + b"\n<urn:a> <urn:b> <urn:c> ."),
+        ("text/turtle", b"@prefix : <urn:" + b"x" * 300_000 + b"> . :a :b :c" + b", :c" * 100_000 + b" ."),
     ],
+    ids=lambda value: str(value)[:20],
 )
-def test_non_rdf_malformed_or_oversized_body_has_no_quads(syntax, body):
+def test_non_rdf_malformed_or_exploding_body_has_no_quads(syntax, body):
     event = ParsedEvent(item("e", body, syntax=syntax))
     assert (event.quads, event.iris) == ((), frozenset())
 

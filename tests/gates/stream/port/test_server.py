@@ -200,27 +200,6 @@ async def test_long_poll_pages_through_large_history(monkeypatch):
         assert [each.event_id for each in EventReader().feed(await client.body())] == ["3", "4", "5"]
 
 
-async def test_filtered_stream_is_prepared_before_it_is_looked_up_for_a_request():
-    asked = []
-
-    def select(feed, conditions):
-        asked.append(("select", conditions))
-        return feed
-
-    async def prepare(feed, conditions):
-        await asyncio.sleep(0)
-        asked.append(("prepare", conditions))
-
-    async with serving(get_filtered_feed=select, preload_filtered_feed=prepare) as port:
-        await port.follow("/events/stream")
-        assert asked == []
-        conditions = (("source", "a"),)
-        for path in ("stream", "priority", "long-polling"):
-            await port.request("GET", f"/events/{path}?source=a&past-events-limit=1&non-blocking=1")
-            assert asked[:2] == [("prepare", conditions), ("select", conditions)]
-            asked.clear()
-
-
 async def test_non_blocking_long_poll_without_events_returns_an_empty_response():
     async with serving() as port:
         client = await port.connect()
