@@ -65,6 +65,9 @@ class Replicator(Protocol):
     def is_stream_available(self, stream: str) -> bool:
         """Return whether the stream is replicated here, and not cut off from other relays for over `relay.dial_s`."""
 
+    def report_shared_source_id(self, stream: str) -> None:
+        """Record that a stream has dropped events of another relay, which uses the same `source_id`."""
+
     async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
         """Send events to the other relays that carry the stream, and return once they have been sent.
 
@@ -188,7 +191,14 @@ class ReplicatedStreamFeed(FeedWrapper):
         valid_events = [event for event in events if self._has_valid_body(event)]
         self.event_counts.came += len(valid_events)
         self.event_counts.unfit += len(events) - len(valid_events)
+        if valid_events and self._seems_to_have_looped_back(valid_events[0]):
+            self._replicator.report_shared_source_id(self.name)
         await self._store_events(valid_events, publisher)
+
+    def _seems_to_have_looped_back(self, event: Item) -> bool:
+        """Return whether another node has published an event under this stream's ID, so that the stream drops it."""
+        has_own_id = event.aggregator_ids[-1:] == (self.source_id,)
+        return has_own_id and self.history.find_entry_by_event_id(event.event_id) is None
 
     async def report_lost_events(self, chain: str, publisher: str, first: int, last: int) -> None:
         """Publish a marker event that tells consumers that a publisher's events `first` to `last` are lost."""

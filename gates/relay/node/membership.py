@@ -23,6 +23,7 @@ as unreachable.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -60,6 +61,7 @@ class StreamMembership:
         self.event_forwarder = event_forwarder
         self.consumer_count = 0
         self.last_used_at = 0.0  # last change of consumers, or last publication
+        self.source_id_shared_at = -math.inf  # when the stream last mistook another relay's events for its own
         self.is_joined = False
         self.join_refusal_reason = ""  # why the tracker keeps this node out of the stream
         self.local_publisher_chain: LocalPublisherChain | None = None

@@ -71,6 +71,7 @@ log = logging.getLogger("triplewire.gates.relay")
 _PERIODIC_WORK_INTERVAL_S: Final = 0.25
 _IDLE_LINK_TIMEOUT_S: Final = 3.0  # for a link that shares no stream
 _LINK_CONGESTION_POLL_INTERVAL_S: Final = 0.005
+_SHARED_SOURCE_ID_REPORT_S: Final = 300.0  # after the last event that was dropped for that reason
 
 
 class RelayNode:
@@ -256,6 +257,11 @@ class RelayNode:
         if membership is None or not membership.is_joined:
             return membership is not None
         return membership.is_connected and not self._tracker_sessions.get_last_error(stream)[1]
+
+    def report_shared_source_id(self, stream: str) -> None:
+        """Record that a stream has dropped events of another relay, which uses the same `source_id`."""
+        if stream in self._memberships_by_stream:
+            self._memberships_by_stream[stream].source_id_shared_at = asyncio.get_running_loop().time()
 
     async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
         """Sign events and send them to all neighbors, then wait up to `relay.dial_s` while all links are congested."""
@@ -572,8 +578,11 @@ class RelayNode:
                 link.start_closing(1000, "no stream is shared")
 
     def describe_cut_off_stream(self) -> str:
-        """Return "name: reason" for the first stream in which this node has no neighbor but needs one, or ""."""
+        """Return "name: reason" for the first stream that does not get the events of the other relays, or ""."""
+        now = asyncio.get_running_loop().time()
         for name, membership in self._memberships_by_stream.items():
+            if now - membership.source_id_shared_at < _SHARED_SOURCE_ID_REPORT_S:
+                return f"{name}: events are dropped because another relay has or had the same streams.{name}.source_id"
             if membership.is_joined and not membership.is_connected:
                 return f"{name}: cut off from the other relays: {membership.describe_missing_links(self.link_url)}"
         return ""
