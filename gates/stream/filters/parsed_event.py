@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Mapping
 from functools import cached_property
 
-from pyoxigraph import NamedNode, Quad, RdfFormat, Store
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
@@ -66,7 +66,7 @@ class ParsedEvent:
     def body_as_rdf_store(self) -> Store:
         """A store with the body's triples in its default graph, for ASK filters."""
         store = Store()
-        store.extend(Quad(*quad.triple) for quad in self.quads)
+        store.extend(quad if isinstance(quad.graph_name, DefaultGraph) else Quad(*quad.triple) for quad in self.quads)
         return store
 
 
