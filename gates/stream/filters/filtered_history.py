@@ -109,15 +109,20 @@ class FilteredHistory(StreamHistory):
         """Return the number after which a request needs the matching events, if it had no `past-events-limit`."""
         full_history = self._pool.full_history
         self.evict_entries_over_limits()
-        start = full_history.first_event_number - 1
-        if replay.last_seen_event_id is not None:
-            is_known = self.find_last_seen_entry(replay.last_seen_event_id) is not None
-            batch = full_history.select_events_to_replay(
-                replay.last_seen_event_id,
-                overlap_s=replay.replay_before_last_seen_s or 0.0,
-                away_s=None if is_known else replay.last_seen_max_age_s,
-            )
-            start = batch.first_event_number - 1 if len(batch) else full_history.last_event_number
+        if replay.last_seen_event_id is None:
+            return self.last_evicted_event_number
+        seen_entry = self.find_last_seen_entry(replay.last_seen_event_id)
+        batch = full_history.select_events_to_replay(
+            replay.last_seen_event_id,
+            overlap_s=replay.replay_before_last_seen_s or 0.0,
+            away_s=replay.last_seen_max_age_s if seen_entry is None else None,
+        )
+        start = batch.first_event_number - 1 if len(batch) else full_history.last_event_number
+        # The filter may still be checking events that the stream has evicted.
+        if seen_entry is not None:
+            start = min(start, seen_entry.event_number)
+        elif start < full_history.first_event_number:
+            start = 0
         return max(start, self.last_evicted_event_number)
 
     def take_unchecked_entries(self, after: int) -> Sequence[StreamEntry]:

@@ -127,6 +127,9 @@ def test_replay_from_the_start_of_a_full_buffer_survives_further_events(monkeypa
     site.loop.settle()
     consumer = Consumer(site, "e99")
     site.publish([False] * 50)
+    site.loop.advance(0.1)
+    consumer.close()
+    consumer.connect()
     site.loop.advance(60)
     assert consumer.received == site.list_alarms(after=99)
 
