@@ -14,6 +14,7 @@ from support.running_tracker import RunningTracker
 from support.value_histories import HTTP
 from support.waiting import wait_until
 
+from data_paths.link import HOST
 from data_paths.row import TIMEOUT_S, CannotOccur, Row
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 
@@ -48,7 +49,7 @@ class RelayLinks(Row):
         self.streams_url = self.broker.streams
 
     def read_health(self):
-        return HTTP.get(f"{self.broker.pages}/health").json()
+        return HTTP.get(f"http://{HOST}:{self.link.peer_port}/health").json()
 
     def send(self, numbers):
         events = [{"Event-Id": str(n), "Source-Id": "test", "Syntax": "text/plain", "Body": "x"} for n in numbers]
