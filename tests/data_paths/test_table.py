@@ -34,6 +34,7 @@ def list_kinds():
         *(("stream", kind) for kind in ALLOWED_SETTINGS_BY_STREAM_KIND),
         *(("copy", role) for role in ("follower", "replica", "writer")),
         *(("history", source) for source in ("local", "replicated")),
+        *(("relay link", node) for node in ("relay", "broker")),
     ]
 
 
