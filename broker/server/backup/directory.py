@@ -188,7 +188,7 @@ def _belongs_to_input(file: SideFile) -> bool:
 def describe_outside_locations(config: Config, file_names: list[PurePath]) -> Iterator[str]:
     """Yield, for each setting that places some of a backup's files elsewhere, where a restore must put them."""
     for location in list_outside_locations(config):
-        patterns = [str(location.parent / pattern) for pattern in location.patterns]
+        patterns = location.patterns_in_backup
         patterns = [pattern for pattern in patterns if any(is_at_or_below(name, pattern) for name in file_names)]
         if names := " and ".join(patterns):
             yield f"a restore must put {names} of the backup into {location.folder} ({location.setting})"

@@ -176,9 +176,7 @@ def _iter_records_from(directory: Path, first: int | None) -> Iterator[JournalRe
 
 
 def _describe_omissions(files: list[SideFile], config: Config) -> Iterator[str]:
-    patterns = [
-        str(location.parent / pattern) for location in list_outside_locations(config) for pattern in location.patterns
-    ]
+    patterns = [pattern for location in list_outside_locations(config) for pattern in location.patterns_in_backup]
     files = [
         file
         for file in files

@@ -183,6 +183,11 @@ class OutsideLocation:
     parent: PurePath
     must_exist: bool = True
 
+    @property
+    def patterns_in_backup(self) -> list[str]:
+        """The `patterns` as paths within a backup."""
+        return [str(self.parent / pattern) for pattern in self.patterns]
+
 
 def list_outside_locations(config: Config) -> list[OutsideLocation]:
     """Return the places outside the data directory in which the settings put state."""
@@ -219,7 +224,7 @@ def list_side_files(directory: Path | None, config: Config | None = None) -> lis
     files = [] if directory is None else list(_walk(directory, PurePath(), ("*",)))
     for location in [] if config is None else list_outside_locations(config):
         # What the data directory has under the same names is left over from before the setting.
-        patterns = [str(location.parent / pattern) for pattern in location.patterns]
+        patterns = location.patterns_in_backup
         files = [file for file in files if not any(is_at_or_below(file.name, pattern) for pattern in patterns)]
         files += _walk(location.folder, location.parent, location.patterns)
     return files
