@@ -6,7 +6,7 @@ updates share only the handover between the threads, and the wait for the disk o
 A series ends early in three cases, and its sender then submits the rest again:
 
 - An update is not written. The sender must deal with it first, because a later idempotency key would stand for its key.
-- The series has had the core for `MAX_SERIES_S`, so other clients get their turn.
+- The series has had the core for `MAX_SERIES_S`, so other clients get their turn, or has reached its maximum length.
 - The event loop has more to do than to send notifications.
 """
 
@@ -26,8 +26,12 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
+from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 MAX_SERIES_S = 0.01
+# The store keeps as many receipts of a sender as a bundle has updates. If Kafka rolls a series back, the receipt of the
+# update before it must still be there.
+MAX_SERIES_UPDATES = MAX_BUNDLE_UPDATES - 1
 
 
 @dataclass(slots=True)
@@ -66,7 +70,7 @@ def execute_series(
     follow_up = None
     now = time.monotonic()
     deadline = now + MAX_SERIES_S
-    for update in series.updates:
+    for update in series.updates[:MAX_SERIES_UPDATES]:
         started_at = now
         outcome = execute(update)
         now = time.monotonic()

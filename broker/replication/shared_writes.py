@@ -12,7 +12,6 @@ from typing import Protocol, TypeVar
 import httpx
 
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.series import UpdateSeries
 from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
@@ -85,11 +84,6 @@ class ElectedWriterRouter:
             return replace(result, was_already_applied=False, delta=None)
         finally:
             self._idle_key_generators.append(keys)
-
-    async def submit_series(self, series: UpdateSeries) -> None:
-        """Implement `SeriesExecutor`. Apply nothing unless this broker is the writer, and make only one attempt."""
-        if self._member.writer is not None and not self._member.damage:
-            await self._scheduler.submit_series(series)
 
     async def catch_up(self) -> None:
         """Wait until the writer's changes so far have reached this broker. The errors are those of `call_writer`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from triplewire.broker.engine.series import SeriesExecutor, UpdateSeries
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
@@ -19,8 +20,17 @@ class JournaledKeyExecutor:
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Apply an update, or raise `BrokerError`."""
         assert isinstance(request, Update)
-        update = replace(request, request_digest=request.request_digest or BROKER_REQUEST_FINGERPRINT)
         try:
-            return await self._writes.submit(update, bulk=bulk)
+            return await self._writes.submit(_add_fingerprint(request), bulk=bulk)
         except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
             return UpdateResult(was_already_applied=True)
+
+    async def submit_series(self, series: UpdateSeries) -> None:
+        """Implement `SeriesExecutor`. Apply nothing if the wrapped executor has no series."""
+        if isinstance(self._writes, SeriesExecutor):
+            series.updates = list(map(_add_fingerprint, series.updates))
+            await self._writes.submit_series(series)
+
+
+def _add_fingerprint(update: Update) -> Update:
+    return replace(update, request_digest=update.request_digest or BROKER_REQUEST_FINGERPRINT)

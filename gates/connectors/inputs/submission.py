@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import count
 
-from triplewire.broker.engine.series import UpdateSeries
+from triplewire.broker.engine.series import MAX_SERIES_UPDATES, UpdateSeries
 from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Elements, UpdateResult
 from triplewire.broker.update.combined import build_element_update
@@ -62,7 +62,7 @@ class UpdateSubmitter:
         """The number of updates that are worth building for the next series. It is 0 while they must go alone."""
         if self._series_executor is None or self._timeout_count:
             return 0
-        return _MIN_SERIES_LENGTH + 2 * self._last_series_length
+        return min(_MIN_SERIES_LENGTH + 2 * self._last_series_length, MAX_SERIES_UPDATES)
 
     async def submit_series(self, requests: Sequence[tuple[Delivery, Elements]]) -> list[UpdateResult]:
         """Try once to apply each message as an update of its own. Return the results of the first few, or of none.

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.cores import insert
+from support.automation import AutomatedBroker, triggers
+from support.cores import insert, subscribe
 from support.scheduling import SchedulerHarness, let_tasks_start
 
+from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.engine import series as series_module
-from triplewire.broker.engine.series import UpdateSeries
+from triplewire.broker.engine.series import UpdateSeries, execute_series
 from triplewire.broker.errors import NotTheJournalWriter, SparqlSyntaxError
-from triplewire.broker.model import Elements, Update
+from triplewire.broker.model import Elements, IdempotencyReceipt, Query, Update
+from triplewire.broker.store.receipt_table import IdempotencyReceiptTable
 from triplewire.broker.update.combined import build_element_update
 
 
@@ -43,6 +46,28 @@ async def test_series_ends_at_an_update_that_is_not_written(engine, culprit):
     await engine.scheduler.submit_series(series)
     assert len(series.results) == len(await engine.whole("SELECT * { ?s ?p ?o }")) == 1
     assert isinstance(series.failure, SparqlSyntaxError) or series.failure.element_outcomes == ["unmatched"]
+
+
+def test_triggers_see_each_update_of_a_series(monkeypatch):
+    monkeypatch.setattr(series_module, "MAX_SERIES_S", 60)
+    note = "INSERT { :log :saw ?v } WHERE { :a :value ?v FILTER NOT EXISTS { :log :saw ?v } }"
+    updates = [Update(f"DELETE WHERE {{ :a :value ?v }} ; INSERT DATA {{ :a :value {value} }}") for value in range(3)]
+    with AutomatedBroker(triggers=triggers(note=note)) as broker:
+        subscribe(broker.core, Query("SELECT * { :log :saw ?v }"))
+        outcome = execute_series(UpdateSeries(updates), broker.core.execute_request)
+    assert [message.sequence for _, message in outcome.subscriber_messages] == [1, 2, 3]
+
+
+async def test_rollback_of_the_longest_series_keeps_the_receipt_before_it(engine):
+    series = UpdateSeries([insert(number) for number in range(200)])
+    await engine.scheduler.submit_series(series)
+    table = IdempotencyReceiptTable(IdempotencyConfig())
+    receipts = [IdempotencyReceipt("", f"input:{number}") for number in range(len(series.results) + 1)]
+    for receipt in receipts:
+        table.add(receipt)
+    for receipt in receipts[1:]:
+        table.remove(receipt)
+    assert table.find("", "input:0", "") == receipts[0]
 
 
 async def test_series_gives_the_core_back_when_its_time_is_over(engine, monkeypatch):

@@ -16,6 +16,7 @@ from support.waiting import until
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import Query, Update
+from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
 from triplewire.gates.connectors.message import Backlog, InputMessage
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 
@@ -126,6 +127,14 @@ async def test_messages_of_an_unconfirmed_series_are_applied_once(run_input, eng
     await run_input(engine, messages, writes)
     ((total,),) = await engine.whole("SELECT ?total { <urn:a> <urn:total> ?total }")
     assert (total.value, writes.series_count > 2) == ("30", True)
+
+
+async def test_input_of_a_cluster_submits_series_with_journaled_keys(run_input, engine):
+    messages = [build_message({"room": "urn:a", "by": number}, f"site {number}") for number in range(30)]
+    writes = UnconfirmedSeries(engine.scheduler)
+    await run_input(engine, messages, JournaledKeyExecutor(writes), update=WRITE_TO_GRAPH)
+    assert writes.series_count > 2
+    assert all(request.request_digest for request in engine.order if isinstance(request, Update))
 
 
 async def test_message_that_names_a_forbidden_graph_is_set_aside(run_input, engine):
