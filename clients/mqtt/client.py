@@ -117,6 +117,9 @@ class MqttClient(aiomqtt.Client):
                 raise MissingConnackError("the server did not answer CONNECT in time") from error
             raise
         self._is_connecting = False
+        # aiomqtt replaces `closed_future` when it has connected, even if the connection has ended right after CONNACK.
+        if self._client.socket() is None and not self.closed_future.done():
+            self.closed_future.set_result(None)
 
     async def close(self) -> None:
         """Disconnect, and close the socket even if the server does not respond."""
