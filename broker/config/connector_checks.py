@@ -71,7 +71,7 @@ def check_connectors(config: Config) -> None:
             raise ConfigError(f'inputs.{name} and follow.updates = "refuse" exclude each other')
     _check_state_names("outputs", config.outputs)
     _check_state_names("inputs", config.inputs)
-    _check_client_ids(config.inputs)
+    _check_client_ids(config)
 
 
 def _check_state_names(section: str, connectors: Mapping[str, InputConfig | OutputConfig]) -> None:
@@ -83,16 +83,18 @@ def _check_state_names(section: str, connectors: Mapping[str, InputConfig | Outp
             raise ConfigError(f"{section}.{name} and {section}.{owner} would share their state; change state_name")
 
 
-def _check_client_ids(inputs: Mapping[str, InputConfig]) -> None:
+def _check_client_ids(config: Config) -> None:
+    connectors: dict[str, InputConfig | OutputConfig] = {f"inputs.{name}": each for name, each in config.inputs.items()}
+    connectors |= {f"outputs.{name}": each for name, each in config.outputs.items()}
     owners: dict[object, str] = {}
-    for name, input_ in inputs.items():
-        if not input_.client_id:
+    for path, connector in connectors.items():
+        if not connector.client_id:
             continue
-        if not _CLIENT_ID_PATTERN.fullmatch(input_.client_id):
-            raise ConfigError(f"inputs.{name}.client_id must be up to 200 printable ASCII characters without spaces")
-        server = TopicAddress.parse(input_.url).hosts
-        if (owner := owners.setdefault((server, input_.client_id), name)) != name:
-            raise ConfigError(f"inputs.{name}.client_id is also that of inputs.{owner}; each input needs its own")
+        if not _CLIENT_ID_PATTERN.fullmatch(connector.client_id):
+            raise ConfigError(f"{path}.client_id must be up to 200 printable ASCII characters without spaces")
+        server = TopicAddress.parse(connector.url).hosts
+        if (owner := owners.setdefault((server, connector.client_id), path)) != path:
+            raise ConfigError(f"{path}.client_id is also that of {owner}; each connector needs its own")
 
 
 def _check_name(section: str, name: str) -> None:
@@ -110,6 +112,8 @@ def _check_output(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}.rejections must not be negative")
     if output.retain and output.kind is not MQTT:
         raise ConfigError(f"{path}.retain applies only to MQTT")
+    if output.client_id and output.kind is not MQTT:
+        raise ConfigError(f"{path}.client_id applies only to MQTT")
     _check_connection(path, output)
     if output.kind is WEBHOOK:
         _check_webhook(path, output)

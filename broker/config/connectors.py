@@ -71,6 +71,7 @@ class OutputConfig(ConnectorConfig):
     headers: dict[str, str] = field(default_factory=dict)
     not_found_s: float = 300.0
     retain: bool = False
+    client_id: str = ""
     rejections: int = 3
     message_bytes: int = 512 * 1024
     waiting_bytes: int = 64 * 1024 * 1024

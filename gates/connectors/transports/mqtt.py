@@ -76,7 +76,7 @@ class MqttSink:
         self._address = address
         self._config = config
         # The default is not stored, so that a copy of the broker cannot take the connection away.
-        client_id = f"triplewire-{secrets.token_hex(6)}"
+        client_id = config.client_id or f"triplewire-{secrets.token_hex(6)}"
         settings = replace(
             _connection_settings(path, config, address), client_id=client_id, session_expiry_s=0, clean_session=True
         )

@@ -7,9 +7,13 @@ from types import SimpleNamespace
 
 import aiomqtt
 import pytest
+from support.numbered_readings import build_input_settings
 
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.errors import ConfigError
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError
 from triplewire.gates.connectors.transports.mqtt import MqttSink
@@ -88,6 +92,20 @@ async def test_sink_connects_to_a_server_that_requires_a_client_id(mosquitto_wit
     sink = sink_to(mosquitto, mqtt_version=mqtt_version)
     await sink.send(events(1))
     await sink.close()
+
+
+async def test_sink_connects_with_the_configured_client_id(mosquitto_with):
+    sink = sink_to(mosquitto_with("clientid_prefixes site-"), client_id="site-displays")
+    await sink.send(events(1))
+    await sink.close()
+
+
+@pytest.mark.parametrize("url", ["mqtt://127.0.0.1:1/out", "kafka://127.0.0.1:1/out"])
+def test_client_id_that_is_taken_or_has_no_effect_is_refused(url):
+    inputs = {"a": build_input_settings("mqtt://127.0.0.1:1/in", client_id="site")}
+    outputs = {"a": {"url": url, "query": "SELECT * { ?s ?p ?o }", "client_id": "site"}}
+    with pytest.raises(ConfigError, match=r"outputs\.a\.client_id"):
+        check_config(build_section(Config, {"inputs": inputs, "outputs": outputs}))
 
 
 async def test_sink_respects_the_receive_maximum_of_the_server():
