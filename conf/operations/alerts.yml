@@ -78,8 +78,8 @@ groups:
         expr: increase(triplewire_input_messages_lost_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "An input of {{ $labels.instance }} has dropped MQTT messages"
-          description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
+          summary: "An input of {{ $labels.instance }} has lost messages"
+          description: "MQTT messages with QoS 0 were dropped, or Kafka deleted unread records. /health names the input and the cause."
 
       - alert: TriplewireOutputRejected
         expr: increase(triplewire_output_messages_set_aside_total[10m]) > 0

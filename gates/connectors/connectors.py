@@ -52,6 +52,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("triplewire.gates.connectors")
 
 _LEADER_POLL_INTERVAL_S = 2.0
+_MAX_DRAIN_S = 5.0
 _MAX_WRITE_HOLD_S = 2.0  # after this time, a replaced output may get several changes as one
 
 
@@ -141,9 +142,16 @@ class Connectors:
             await output.wait_until_requested()
 
     async def stop_inputs(self) -> None:
-        """Close the inputs, and start no further connector. The outputs continue."""
+        """Close the inputs, and start no further connector. The outputs continue.
+
+        The inputs first get some time to apply the messages that their servers would not deliver again.
+        """
         self._is_running = False
         async with self._lock:
+            with contextlib.suppress(TimeoutError):  # each input then reports what it drops
+                async with asyncio.timeout(_MAX_DRAIN_S):
+                    for connector in self._open.inputs.values():
+                        await connector.wait_for_volatile_messages()
             await self._open.close([name for name in self._open.names if name.section == "inputs"])
 
     async def finish_outputs(self) -> None:

@@ -352,8 +352,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              summary: "An input of a has dropped MQTT messages"
-              description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
+              summary: "An input of a has lost messages"
+              description: "MQTT messages with QoS 0 were dropped, or Kafka deleted unread records. /health names the input and the cause."
       - {alertname: TriplewireInputLosing, eval_time: 20m}
 
   - name: a receiver rejects one message

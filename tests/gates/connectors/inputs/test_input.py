@@ -192,6 +192,7 @@ async def test_dropped_messages_of_qos_0_are_counted(mosquitto, counter, engine)
         await until(lambda: health()["lost"])
         engine.gate.set()
         await until(lambda: health()["taken"] + health()["lost"] == 50)
+        await until(lambda: health()["trouble"])
 
 
 async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(mosquitto, connector, profile, caplog):
