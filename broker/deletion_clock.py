@@ -51,11 +51,13 @@ class ClockState(NamedTuple):
         expected_s: The expected time, since 1970.
         step_s: How far the system clock is ahead of the expected time. A step back is negative, and no step is 0.
         wait_s: The running time that remains until the step is accepted.
+        reached_s: The system time that triggers and outputs have reached (`server/catch_up.py`), or 0 if it is unknown.
     """
 
     expected_s: float
     step_s: float = 0.0
     wait_s: float = 0.0
+    reached_s: float = 0.0
 
     def encode(self) -> str:
         """Return the state as JSON."""
@@ -65,7 +67,7 @@ class ClockState(NamedTuple):
     def decode(cls, text: str | bytes) -> ClockState:
         """Parse the result of `encode`. Raise `ValueError` if it is invalid."""
         try:
-            fields = json.loads(text)
+            fields = {"reached_s": 0, **json.loads(text)}
             state = cls(*(float(fields[name]) for name in cls._fields))
         except (KeyError, TypeError, OverflowError) as error:
             raise ValueError(f"expected the numbers {', '.join(cls._fields)}") from error
@@ -81,6 +83,10 @@ class DeletionClock:
         confirmed_date: An ISO date or an empty string. A system clock that shows this date is accepted at once.
         wall_clock: Returns the system time, in nanoseconds since 1970.
         monotonic_clock: Returns the running time in seconds.
+
+    Attributes:
+        reached_s: A part of the state that the clock only carries, so that it is saved with the rest.
+        resumed_from_s: The system time of the state from which the clock has resumed, or 0.
     """
 
     def __init__(
@@ -94,6 +100,7 @@ class DeletionClock:
         self._confirmed_noon_s = math.inf
         if confirmed_date:
             self._confirmed_noon_s = (date.fromisoformat(confirmed_date) - date(1970, 1, 1)).days * 86_400 + 43_200
+        self.reached_s = self.resumed_from_s = 0.0
         self._lock = threading.Lock()
         self._state = ClockState(wall_clock() / _NS_PER_SECOND)
         self._updated_at = monotonic_clock()
@@ -102,11 +109,13 @@ class DeletionClock:
         """Continue from an earlier run, or from the time at which the stored data was last written."""
         with self._lock:
             self._state = state
+            self.reached_s = state.reached_s
+            self.resumed_from_s = state.expected_s + state.step_s
             self._updated_at = self._monotonic_clock()
 
     def read_state(self) -> ClockState:
         """Return the current state."""
-        return self._update()[1]
+        return self._update()[1]._replace(reached_s=self.reached_s)
 
     def read_ns(self) -> int:
         """Return the time by which ages are measured, in nanoseconds since 1970."""

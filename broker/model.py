@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import Enum, StrEnum
 from functools import partial
@@ -58,7 +58,8 @@ class Query:
 
     If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
-    added sort columns to the query, `original_sparql` is the client's text.
+    added sort columns to the query, `original_sparql` is the client's text. A query that `has_own_clock` shares its
+    NOW() with no client's subscription (`engine/clock_hold.py`).
     """
 
     sparql: str
@@ -66,6 +67,7 @@ class Query:
     named_graphs: tuple[str, ...] = ()
     readable_graphs: GraphSet = None
     original_sparql: str = field(default="", compare=False, repr=False)
+    has_own_clock: bool = field(default=False, repr=False)
 
 
 class NamedCall(NamedTuple):
@@ -260,6 +262,10 @@ class SubscribeRequest:
     reports_lag: bool = False
     is_abandoned: Callable[[], bool] | None = field(default=None, repr=False)
     is_internal: bool = False
+
+    def __post_init__(self) -> None:
+        if self.is_internal and "NOW" in self.query.sparql.upper():
+            self.query = replace(self.query, has_own_clock=True)
 
     @property
     def is_cancelled(self) -> bool:

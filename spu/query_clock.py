@@ -10,6 +10,9 @@ group, but never past a deadline that the core has not processed yet.
 A new query reads the stored timestamps once. If the query links their subjects to a constant, as in `?o :by :s1 ; :at
 ?t`, it reads only the timestamps of those subjects. The clock then also watches for new `:by` quads, which can make an
 old timestamp relevant.
+
+A clock can be *held* at a past time, because the dataset is known to be that old. A timestamp from after the start of
+the hold is not old, so the hold ends at its first deadline.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ from triplewire.spu.analysis.clock import CalendarPeriod
 from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
 from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
-from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue
+from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue, now_comparison_deadlines
 
 _MAX_LISTED_TIMESTAMPS = 100_000
 _MAX_TIMESTAMPS_READ_BY_LOOKUP = 100  # with more, the timestamps are read by a query and not by a lookup
@@ -42,6 +45,13 @@ class _SubjectLink(NamedTuple):
 
     predicate: NamedNode
     is_backwards: bool
+
+
+class HeldTime(NamedTuple):
+    """The value of NOW() during a hold, and the time at which the hold has begun, in nanoseconds since 1970."""
+
+    now_ns: int
+    began_at_ns: int
 
 
 class QueryClock:
@@ -74,6 +84,8 @@ class QueryClock:
         self._deadline_queue = TimestampDeadlineQueue(timing.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns: int | None = None
         self._pause_count = 0
+        self._held_time: HeldTime | None = None
+        self._hold_ends_at_ns: int | None = None
         self._watched_links: set[_SubjectLink] = set()
         self.has_loaded_dataset_timestamps = False  # whether the stored timestamps have been read
 
@@ -82,6 +94,8 @@ class QueryClock:
         """The next time when the results can change without a write, or None if never or if the clock is paused."""
         if self._pause_count:
             return None
+        if self._held_time is not None:
+            return self._hold_ends_at_ns
         return min(
             (
                 deadline
@@ -92,8 +106,8 @@ class QueryClock:
         )
 
     def advance_unless_deadline_passed(self, now_ns: int) -> None:
-        """Advance the query's NOW() to `now_ns`, unless the clock is paused or that would skip a pending change."""
-        if self._pause_count or now_ns <= self.now_ns:
+        """Advance the query's NOW() to `now_ns`, unless the clock is paused or held, or would skip a change."""
+        if self._pause_count or self._held_time is not None or now_ns <= self.now_ns:
             return
         deadline_ns = self.next_deadline_ns
         if deadline_ns is None or now_ns < deadline_ns:
@@ -105,6 +119,22 @@ class QueryClock:
         if self._full_evaluation_at_ns is None:
             self._full_evaluation_at_ns = self._next_full_evaluation_ns()
 
+    @property
+    def is_held(self) -> bool:
+        """Whether the clock stays at a past time. Its next deadline is then the one that ends the hold."""
+        return self._held_time is not None
+
+    def hold(self, held_time: HeldTime) -> None:
+        """Set a new clock to a past time, where it stays until `release`."""
+        self.set_time(held_time.now_ns)
+        self._held_time = held_time
+
+    def release(self) -> None:
+        """End the hold, if there is one, and schedule the deadlines that it has delayed."""
+        if self._held_time is not None:
+            self._held_time = self._hold_ends_at_ns = None
+            self.schedule_next_deadline(force=True)
+
     def pause(self) -> None:
         """Stop the clock while initial results for its current time are evaluated in the background."""
         self._pause_count += 1
@@ -113,6 +143,7 @@ class QueryClock:
         """Drop all deadlines and schedule a full evaluation, because the system clock was set back."""
         self._deadline_queue = TimestampDeadlineQueue(self.time_dependence.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns = now_ns
+        self._held_time = self._hold_ends_at_ns = None
         self.has_loaded_dataset_timestamps = False
         self.schedule_next_deadline(force=True)
 
@@ -212,6 +243,8 @@ class QueryClock:
         for quad in delta.inserted:
             if self._is_timestamp_quad(quad):
                 self._deadline_queue.add(quad.object, self.now_ns)
+                if self._held_time is not None:
+                    self._limit_hold(quad.object, self._held_time.began_at_ns)
         for timestamp in self._find_newly_linked_timestamps(delta, dataset):
             self._deadline_queue.add(timestamp, self.now_ns)
         for quad in delta.deleted:
@@ -221,6 +254,14 @@ class QueryClock:
             ):
                 self._deadline_queue.remove(quad.object, self.now_ns)
         self.schedule_next_deadline()
+
+    def _limit_hold(self, timestamp: Term, began_at_ns: int) -> None:
+        """Let the hold end at the first deadline of a new timestamp, unless that timestamp is older than the hold."""
+        if min(now_comparison_deadlines(timestamp, (0,)), default=0) < began_at_ns:
+            return
+        for deadline_ns in now_comparison_deadlines(timestamp, self.time_dependence.offsets_from_timestamp_ns):
+            if deadline_ns >= began_at_ns:
+                self._hold_ends_at_ns = min(deadline_ns, self._hold_ends_at_ns or deadline_ns)
 
     def _find_newly_linked_timestamps(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[Term]:
         """Yield the timestamps of the subjects that a write has linked to a constant.

@@ -262,7 +262,7 @@ class Automation:
         policies = {policy.name: policy for policy in guards}
         for name, rule in rules.items():
             if name not in policies:
-                policy = policies[name] = RetentionPolicy(name, rule, self._store)
+                policy = policies[name] = RetentionPolicy(name, rule, self._store, self._core.clock_hold)
                 guards[policy] = AppendGuard(policy)
                 self._retention_totals.add(name, partial(_read_state, policy, self._deletion_clock.read_ns))
         self._guards = guards

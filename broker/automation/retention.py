@@ -22,6 +22,7 @@ from typing import Any
 
 from pyoxigraph import Quad
 
+from triplewire.broker.engine.clock_hold import ClockHold
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -48,11 +49,12 @@ _MAX_HEALTHY_LAG_DURATION_S = 30
 class RetentionPolicy:
     """One section `[retention.NAME]`, with the queue of the times that it watches. Only the core changes it.
 
-    All times that it takes and returns are those of the dataset's `DeletionClock`.
+    All times that it takes and returns are those of the dataset's `DeletionClock`. It deletes nothing during a `hold`.
     """
 
-    def __init__(self, name: str, rule: ExpiryRule, store: EmbeddedStore) -> None:
+    def __init__(self, name: str, rule: ExpiryRule, store: EmbeddedStore, hold: ClockHold) -> None:
         self.name = name
+        self._hold = hold
         self._store = store
         self._clock = store.dataset.deletion_clock.read_ns
         self._rule = rule
@@ -72,9 +74,13 @@ class RetentionPolicy:
     def next_work_at_ns(self) -> int | None:
         """The time at which `expire_batch` has something to do, or None if no time expires soon."""
         due_at_s = self._window.earliest_expiry_s
-        return (
-            None if due_at_s is None else max(due_at_s * NS_PER_SECOND, self._retry.retry_at_ns, self._paused_until_ns)
-        )
+        if due_at_s is None or self._is_held:
+            return None
+        return max(due_at_s * NS_PER_SECOND, self._retry.retry_at_ns, self._paused_until_ns)
+
+    @property
+    def _is_held(self) -> bool:
+        return self._hold.held_time is not None
 
     @property
     def next_scan_work_at_ns(self) -> int | None:
@@ -179,7 +185,7 @@ class RetentionPolicy:
 
     def _measure_lag_s(self, now_ns: int) -> int:
         earliest_s = self._window.unhandled_since_s
-        if earliest_s is None:
+        if earliest_s is None or self._is_held:
             return 0
         deletable_since_s = max(earliest_s, max(self._caught_up_at_ns, self._paused_until_ns) // NS_PER_SECOND)
         return max(0, now_ns // NS_PER_SECOND - deletable_since_s)

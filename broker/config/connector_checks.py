@@ -51,6 +51,8 @@ _MQTT_TOPIC_FILTER_PATTERN = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQ
 
 def check_connectors(config: Config) -> None:
     """Raise `ConfigError` if the settings of an output or an input are invalid."""
+    if not config.connectors.catch_up_s >= 0:
+        raise ConfigError("connectors.catch_up_s must not be negative")
     for name, output in config.outputs.items():
         _check_name("outputs", name)
         if output.url:

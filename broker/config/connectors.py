@@ -18,6 +18,7 @@ class ConnectorsConfig:
     """The settings that concern all inputs and outputs."""
 
     enabled: bool = True
+    catch_up_s: float = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -203,6 +203,8 @@ class BackgroundQueryCoordinator:
 
     def _take_current_snapshot(self, group: BackgroundQueryGroup, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
+        if group.query_clock is not None and group.query_clock.is_held:
+            self._store.now_ns = group.query_clock.now_ns
         purpose = SnapshotPurpose.FIRST_RESULTS if group.spu.stored_results is None else SnapshotPurpose.REEVALUATION
         return self._store.take_snapshot(check, None, purpose)
 

@@ -138,6 +138,7 @@ class Core:
         self._subscriptions = subscriptions
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
         self.clock = self._query_deadline_schedule.clock
+        self.clock_hold = subscriptions.clock_hold
         self._background = background
         self._lag_reporter = LagReporter()
         self._write_checks: list[Callable[[QuadDelta, _ClientWrite], None]] = []
@@ -152,7 +153,9 @@ class Core:
     @property
     def next_clock_tick_at_ns(self) -> int | None:
         """The time at which the core needs its next `ClockTick`, in nanoseconds since 1970. Any thread may read it."""
-        return self._request_time_ns if self._has_rules_to_compile else self._query_deadline_schedule.next_deadline_ns
+        if self._has_rules_to_compile or self.clock_hold.needs_release:
+            return self._request_time_ns
+        return self._query_deadline_schedule.next_deadline_ns
 
     def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
         """Execute one request and return its outcome. A write records its steps in `trace`.
@@ -323,6 +326,11 @@ class Core:
                     trace.end_span("unit", followed=strategy, form=form, messages=len(group_messages))
         finally:
             self._subscriptions.end_write()
+        if self.clock_hold.held_time is not None or self.clock_hold.needs_release:
+            # A time that this write has made due cannot wait for a tick, because the next write may delete it.
+            for group in prepared.affected_groups:
+                if group.query_clock is not None and group.query_clock.is_held and group.subscriptions_by_instance:
+                    messages += self._advance_if_due(group, group.query_clock)
         sequence = None
         if delta:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))
@@ -440,6 +448,8 @@ class Core:
 
         Groups that do not fit into the time limit of one tick wait for the next one.
         """
+        if self.clock_hold.needs_release:
+            self.clock_hold.release_clocks()
         if request.clock_moved_back:
             self._subscriptions.handle_clock_setback(self._request_time_ns)
         messages: _AddressedMessages = []
@@ -449,14 +459,21 @@ class Core:
             and (group := self._query_deadline_schedule.pop_due_query_group(self._request_time_ns)) is not None
         ):
             assert group.query_clock is not None, "only groups that depend on the clock are scheduled"
-            due_at = group.query_clock.next_deadline_ns
-            if due_at is not None and due_at <= self._request_time_ns:
-                try:
-                    messages += self._advance_query_group_to_now(group, group.query_clock)
-                except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
-                    messages += self._fail_subscriptions(group.subscriptions, error)
+            messages += self._advance_if_due(group, group.query_clock)
             group.query_clock.schedule_next_deadline(force=True)
         return CoreRequestOutcome(subscriber_messages=tuple(messages))
+
+    def _advance_if_due(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
+        """Advance a group's NOW() if its next deadline has come, and return the messages that this causes."""
+        due_at_ns = clock.next_deadline_ns
+        if due_at_ns is None or due_at_ns > self._request_time_ns:
+            return []
+        if clock.is_held:
+            self.clock_hold.release_early(group)
+        try:
+            return self._advance_query_group_to_now(group, clock)
+        except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
+            return self._fail_subscriptions(group.subscriptions, error)
 
     def _advance_query_group_to_now(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
         """Advance NOW() to the current time for a subscribed query, and return the notifications that this causes."""

@@ -55,6 +55,7 @@ from triplewire.spu.query_index import AffectedQueryIndex
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import Spu, StateUnavailable
 
+from .clock_hold import ClockHold
 from .query_group import BackgroundQueryGroup, QueryGroup
 from .result_cache import InitialResultCache
 from .timetable import QueryDeadlineSchedule
@@ -89,6 +90,7 @@ class SubscriptionRegistry:
         self._analyze_query = analyze_query
         self._has_exact_deltas = has_exact_deltas
         self.query_deadline_schedule = timetable or QueryDeadlineSchedule()
+        self.clock_hold = ClockHold()
         self.write_budget = write_budget or WriteBudget()
         dataflow_limits = DataflowLimits.from_config(limits, has_background=write_budget is not None)
         self.network = Network(dataflow_limits, self.write_budget)
@@ -170,11 +172,11 @@ class SubscriptionRegistry:
         reason = NO_EXACT_DELTAS_REASON if state_error is None else state_error.description
         if analysis is not None and self._has_exact_deltas and state_error is None:
             try:
-                return self._find_or_create_dataflow_group(analysis)
+                return self._find_or_create_dataflow_group(query, analysis)
             except UnsupportedQuery as error:
                 reason = str(error)
         group = QueryGroup(query, self._create_full_spu(self.prepare_full_evaluation(query)), analysis, reason)
-        return self._initialize_query_group(group), UNPARAMETERIZED_QUERY_INSTANCE
+        return self._initialize_query_group(group, query), UNPARAMETERIZED_QUERY_INSTANCE
 
     def prepare_full_evaluation(self, query: Query) -> Query:
         """Return the form of a query whose full evaluation makes the same free choices as the dataflow."""
@@ -182,13 +184,14 @@ class SubscriptionRegistry:
             return query
         return align_choices(self._analyze_query(query))
 
-    def _find_or_create_dataflow_group(self, analysis: QueryAnalysis) -> tuple[QueryGroup, QueryTemplateInstance]:
+    def _find_or_create_dataflow_group(self, query: Query, analysis: QueryAnalysis) -> tuple[QueryGroup, QueryTemplateInstance]:
         assert self._analyze_query is not None
         plan, instance = self._plan_cache.find(analysis)
-        group = self._query_groups_by_key.get(plan)
+        key = (plan, "own clock") if query.has_own_clock and analysis.time_dependence is not None else plan
+        group = self._query_groups_by_key.get(key)
         if group is None:
             spu = DataflowSpu(plan, self.network, self._analyze_query)
-            group = self._initialize_query_group(QueryGroup(plan, spu, analysis))
+            group = self._initialize_query_group(QueryGroup(key, spu, analysis), query)
         return group, instance
 
     def find_query_group(self, spuid: str) -> QueryGroup | None:
@@ -210,7 +213,8 @@ class SubscriptionRegistry:
         The query must have the same text, dataset and rights as those of the subscriptions. Any thread may call this.
         """
         for subscribed, group in self._background_groups_by_query.copy().items():
-            if replace(subscribed, sparql=subscribed.original_sparql or subscribed.sparql) == query:
+            sparql = subscribed.original_sparql or subscribed.sparql
+            if replace(subscribed, sparql=sparql, has_own_clock=False) == query:
                 return group.reason
         return None
 
@@ -220,7 +224,7 @@ class SubscriptionRegistry:
         The caller must add a subscription to it next.
         """
         group.query_analysis = None if self._analyze_query is None else self._analyze_query(group.query)
-        self._initialize_query_group(group)
+        self._initialize_query_group(group, group.query)
         self._background_groups_by_query[group.query] = group
         if group.query_clock is not None:  # a period such as the hour can end before the next write
             group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
@@ -231,7 +235,7 @@ class SubscriptionRegistry:
             if group.query_clock is not None and group.query_clock.now_ns > now_ns:
                 group.query_clock.reset_after_clock_setback(now_ns)
 
-    def _initialize_query_group(self, group: QueryGroup) -> QueryGroup:
+    def _initialize_query_group(self, group: QueryGroup, query: Query) -> QueryGroup:
         """Give a new group of subscriptions its creation number, and a clock if its query uses NOW()."""
         group.creation_order = next(self._group_creation_counter)
         timing = None if group.query_analysis is None else group.query_analysis.time_dependence
@@ -251,6 +255,7 @@ class SubscriptionRegistry:
             group.query_clock = QueryClock(
                 timing, self._analyze_query, self.query_deadline_schedule.reevaluation_interval_s, schedule
             )
+            self.clock_hold.prepare_group(group, query)
             # A sub-SELECT's operator also has rows that are not linked to the query's constants.
             if sum(isinstance(node, Select) for node in group.query_analysis.walk_syntax_tree()) == 1:
                 group.query_clock.watch_links_of(group.query_analysis)
@@ -338,6 +343,7 @@ class SubscriptionRegistry:
             use_anchors = self._has_exact_deltas and group.query_clock is None  # a clock must see all timestamps
             self._query_index.add(group, group.query_analysis, use_anchors=use_anchors)
         if is_new_group and group.query_clock is not None:
+            self.clock_hold.add_group(group, subscription.query)
             group.query_clock.schedule_next_deadline(force=True)
         self._subscription_counts_by_labels[group.metric_labels] += 1
         self._groups_by_subscription_id[subscription.spuid] = group, instance
@@ -397,6 +403,7 @@ class SubscriptionRegistry:
         del self._query_groups_by_key[group.sharing_key]
         self._query_group_counts_by_labels[group.metric_labels] -= 1
         self.query_deadline_schedule.unschedule(group)
+        self.clock_hold.remove_group(group)
         if self._background_groups_by_query.get(query) is group:
             del self._background_groups_by_query[query]
         if group.spu.watched_patterns is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,7 +21,7 @@ from triplewire.broker.deletion_clock import (
 )
 from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.supervisor import Supervisor
-from triplewire.broker.shared_state import SharedState, StateChanges
+from triplewire.broker.shared_state import SharedState, StateChanges, StateSession
 
 if TYPE_CHECKING:
     from .cluster import KafkaCluster
@@ -53,6 +53,20 @@ def resume_clock(
         resume_from_directory(clock, Path(store.history_directory), f"*{FILE_SUFFIX}")
         return save_in_directory(clock, Path(store.history_directory), supervisor)
     return contextlib.nullcontext()
+
+
+def create_clock_saver(
+    clock: DeletionClock, config: Config, cluster: KafkaCluster | None
+) -> Callable[[], Awaitable[None]] | None:
+    """Return a function that saves the clock's state at once, or None if the dataset does not outlast the broker.
+
+    On Kafka, the function lasts for the current term, and raises `BrokerError` afterwards.
+    """
+    if cluster is not None:
+        return partial(_share_state, clock, cluster.shared_state.open_session(_NAMESPACE))
+    if config.store.data:
+        return partial(asyncio.to_thread, save_clock_state, Path(config.store.data), clock)
+    return None
 
 
 def describe_held_deletions(clock: DeletionClock, config: Config) -> str:
@@ -92,7 +106,15 @@ async def save_in_directory(clock: DeletionClock, directory: Path, supervisor: S
 def _resume_from_cluster(clock: DeletionClock, shared_state: SharedState, last_record_time_ms: int) -> None:
     """Continue with the state of the writer's clock, or else from the last record. The replica must be loaded."""
     entries: list[StateChanges] = []
-    shared_state.watch(_NAMESPACE, lambda changes: None if entries else entries.append(dict(changes)))
+
+    def follow(changes: StateChanges) -> None:
+        if not entries:
+            entries.append(dict(changes))
+        elif text := changes.get(_KEY):  # a takeover continues from the last writer's time
+            with contextlib.suppress(ValueError):
+                clock.reached_s = ClockState.decode(text).reached_s
+
+    shared_state.watch(_NAMESPACE, follow)
     state = ClockState(last_record_time_ms / 1000 or clock.wall_clock() / 1e9)
     if entries and (text := entries[0].get(_KEY)):
         try:
@@ -107,12 +129,12 @@ async def _save_in_cluster(
     clock: DeletionClock, shared_state: SharedState, supervisor: Supervisor
 ) -> AsyncIterator[None]:
     """Share the clock's state at the start of the writer's term, and then periodically."""
-    session = shared_state.open_session(_NAMESPACE)
-
-    async def save() -> None:
-        session.put({_KEY: clock.read_state().encode()})
-        await session.flush()
-
+    save = partial(_share_state, clock, shared_state.open_session(_NAMESPACE))
     await save()
     async with supervisor.repeating("saving the clock", SAVE_INTERVAL_S, save):
         yield
+
+
+async def _share_state(clock: DeletionClock, session: StateSession) -> None:
+    session.put({_KEY: clock.read_state().encode()})
+    await session.flush()

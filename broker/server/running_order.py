@@ -9,6 +9,7 @@ A start, and a takeover on Kafka:
 2. The parts start.
 3. The own subscribers get their initial results, and the triggers run for their solutions.
 4. Updates are admitted.
+5. The inputs catch up. Only then does the passing of time affect the own subscribers and retention (`catch_up.py`).
 
 The end of a term on Kafka comes without warning. Updates are refused at that moment, and then the parts stop.
 
@@ -36,6 +37,7 @@ from typing import Any
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import ClockTick
 
+from .catch_up import CatchUp
 from .parts.part import Part, PartContext
 from .settings.applying import SettingsApplier
 from .streams.broker_streams import BrokerEventStreams
@@ -49,11 +51,14 @@ _POLL_INTERVAL_S = 0.005
 class RunningOrder:
     """The runner of a broker's parts, and the operator of its `WriteAdmission`."""
 
-    def __init__(self, context: PartContext, applier: SettingsApplier, streams: BrokerEventStreams) -> None:
+    def __init__(
+        self, context: PartContext, applier: SettingsApplier, streams: BrokerEventStreams, catch_up: CatchUp
+    ) -> None:
         self._context = context
         self._applier = applier
         self._parts = applier.parts
         self._streams = streams
+        self._catch_up = catch_up
         self._scheduler = context.engine.scheduler
         self._admission = self._scheduler.write_admission
         self._role = context.replication.writer_role
@@ -62,6 +67,7 @@ class RunningOrder:
         """Admit no update until the parts run. Call this before any port opens."""
         if self._context.replication.cluster is None:
             self._admission.hold()
+            self._catch_up.begin(self._context.config)
         else:
             self._admission.refuse()
             self._role.on_term_end = self._admission.refuse
@@ -85,7 +91,8 @@ class RunningOrder:
                 await stack.enter_async_context(part.running())
             await self._wait_for_subscribers("updates begin before the triggers and outputs are ready")
             self._admission.open()
-            yield
+            async with self._catch_up.running():
+                yield
 
     @contextlib.asynccontextmanager
     async def _run_term(self) -> AsyncIterator[None]:
@@ -94,6 +101,8 @@ class RunningOrder:
             self._admission.hold()
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._admission.refuse)
+            self._catch_up.begin(self._applier.settings.config)
+            stack.callback(self._catch_up.cancel)
             await self._applier.take_over()
             for part in self._parts:
                 was_attempted = asyncio.Event()
@@ -103,7 +112,8 @@ class RunningOrder:
                 await was_attempted.wait()
             await self._wait_for_subscribers("updates begin before the triggers and outputs are ready")
             self._admission.open()
-            yield
+            async with self._catch_up.running():
+                yield
 
     async def _stop(self) -> None:
         for part in self._parts:
@@ -113,6 +123,8 @@ class RunningOrder:
         self._admission.stop()
         self._scheduler.stop_clock()
         is_current = await self._wait_for_subscribers("stopping before the triggers and outputs have seen all updates")
+        async with _limit_wait("stopping before the time of the triggers is saved"):
+            await self._catch_up.save_time_of_stop()
         await self._streams.close()
         if is_current:
             await self._wait_for_subscribers("stopping before the triggers and outputs have seen the stored events")

@@ -17,6 +17,7 @@ from triplewire.gates.web.monitor import OperationsMonitor
 
 from .access.access_control import AccessControl
 from .access.credentials import ReloadableCredentials
+from .catch_up import CatchUp
 from .engine import Engine
 from .gate_wrappers import GateWrappers
 from .parts.part import PartContext
@@ -86,7 +87,7 @@ class Broker:
         context = PartContext(config, engine, self.replication, access_control, self.supervisor, self.gate_wrappers)
         can_reload = source is not None and source.find_unrepeatable_file() is None
         self.applier: SettingsApplier = SettingsApplier(context, can_reload=can_reload)
-        self.running_order = RunningOrder(context, self.applier, self.streams)
+        self.running_order = RunningOrder(context, self.applier, self.streams, CatchUp(context, self.applier))
         self.reloader = None if source is None else SettingsReloader(self.applier, source, self.credentials)
         self.status = BrokerStatus(context, lambda: self.config)
         for each in (

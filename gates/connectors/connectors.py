@@ -141,6 +141,13 @@ class Connectors:
         for output in list(self._open.outputs.values()):
             await output.wait_until_requested()
 
+    def have_inputs_caught_up(self) -> bool:
+        """Check whether each input that runs has processed the messages that were waiting when it connected."""
+        if self._running_original is not None:
+            return True
+        is_settled = self._is_running and self._is_settled.is_set()  # otherwise an input may be missing for a moment
+        return is_settled and all(input_.intake.has_caught_up for input_ in self._open.inputs.values())
+
     async def stop_inputs(self) -> None:
         """Close the inputs, and start no further connector. The outputs continue.
 

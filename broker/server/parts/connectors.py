@@ -106,6 +106,10 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         """Let the outputs queue their last changes, and deliver those that are only in memory."""
         await self._connectors.finish_outputs()
 
+    def has_caught_up(self) -> bool:
+        """Check whether the inputs have processed the messages that were waiting at their servers."""
+        return self._connectors.have_inputs_caught_up()
+
     def status(self) -> Status:
         """Return the counters and problems of the connectors."""
         return self._connectors.status()

@@ -120,6 +120,10 @@ class Part(abc.ABC, Generic[_Sections]):
     async def finish(self) -> None:
         """Pass on what the last updates have caused, before the broker leaves `running`. This may be canceled."""
 
+    def has_caught_up(self) -> bool:
+        """Check whether the part has submitted the updates that were waiting elsewhere when it began to run."""
+        return True
+
     def status(self) -> Status:
         """Return the part's counters and problems. This is called every second, and must not block."""
         return Status()

@@ -31,6 +31,10 @@ class IntakeState(NamedTuple):
 class Intake(Protocol):
     """The part of an input that gets new messages and applies them."""
 
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether the intake has processed the messages that were waiting for it at its start."""
+
     def describe_state(self) -> IntakeState:
         """Return the intake's current state."""
 
@@ -71,6 +75,7 @@ class InputConnector:
             "lost": dropped_count + self.state_file.losses.message_count,
             "waiting": backlog.message_count,
             "more_waiting": backlog.has_uncounted_messages,
+            "caught_up": self.intake.has_caught_up,
             "lag_s": lag_s,
             "behind": is_behind and not (refusal_problem or loss),
             "silence_s": silence_s,

@@ -62,6 +62,8 @@ class _PostKeys(NamedTuple):
 class PostIntake:
     """An `Intake` for the messages that are passed to `apply`."""
 
+    has_caught_up = True  # posts do not wait anywhere
+
     def __init__(
         self,
         state_file: InputConnectorStateFile,

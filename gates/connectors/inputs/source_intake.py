@@ -35,6 +35,11 @@ class SourceIntake:
         # Stands in for the age of the source's next message, so that the lag does not drop between two receives.
         self._next_message_waiting_since: float | None = None
 
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether the messages that were waiting at the server at the start have been processed."""
+        return self._source.has_caught_up
+
     def describe_state(self) -> IntakeState:
         """Return the intake's state. Its backlog includes the messages that were received but are still pending."""
         at_source = self._source.backlog

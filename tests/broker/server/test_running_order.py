@@ -19,6 +19,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.replication.writer_role import ElectedWriterRole
 from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.broker.server.app import serve_broker
+from triplewire.broker.server.catch_up import CatchUp
 from triplewire.broker.server.parts.part import Part
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.running_order import RunningOrder
@@ -170,7 +171,8 @@ async def test_elected_writer_takes_updates_only_between_the_start_of_its_parts_
         part = SlowPart(scheduler)
         replication = SimpleNamespace(cluster=object(), writer_role=role)
         context = SimpleNamespace(engine=broker.engine, replication=replication, supervisor=broker.supervisor)
-        order = RunningOrder(context, SimpleNamespace(parts=[part], take_over=scheduler.call_on_core), broker.streams)
+        applier = SimpleNamespace(parts=[part], take_over=scheduler.call_on_core, settings=broker.applier.settings)
+        order = RunningOrder(context, applier, broker.streams, CatchUp(broker.applier.parts[0].context, broker.applier))
         order.block_updates()
         async with order.running():
             with pytest.raises(NotTheJournalWriter):
