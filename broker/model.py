@@ -265,7 +265,7 @@ class SubscribeRequest:
 
     def __post_init__(self) -> None:
         if self.is_internal and "NOW" in self.query.sparql.upper():
-            self.query = replace(self.query, has_own_clock=True)
+            object.__setattr__(self, "query", replace(self.query, has_own_clock=True))
 
     @property
     def is_cancelled(self) -> bool:
@@ -630,6 +630,16 @@ SubscriberMessage: TypeAlias = Notification | Unsubscribed | Failure
 CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed | SubscriptionsBehind
 
 
+class LateReading(NamedTuple):
+    """A reading that has not replaced the `stored_time` of a property. Equal readings have the same `checksum`."""
+
+    subject: str
+    predicate: str
+    time: datetime
+    stored_time: datetime
+    checksum: int
+
+
 @dataclass(slots=True)
 class UpdateResult:
     """The result of an update. `was_graph_created` is true if a Graph Store write created its graph.
@@ -640,6 +650,7 @@ class UpdateResult:
     `created_graph_iri` is the graph that it created, and `earlier_quad_counts` says what it changed, if that is known.
     For a request of a load, `expired_time_count` is the number of inserted times that are too old for a retention
     policy, in the graphs that the sender may read. `element_outcomes` is None unless the store has reported those.
+    A follower gets no `delta` for an input's update, and `late_readings` in its place.
     """
 
     notification_count: Final[int] = 0
@@ -651,6 +662,7 @@ class UpdateResult:
     expired_time_count: Final[int] = 0
     earlier_quad_counts: Final[QuadCounts | None] = field(default=None, compare=False)
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
+    late_readings: Final[Sequence[LateReading]] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,6 +109,7 @@ class InputConfig(ConnectorConfig):
     set_aside_bytes: int = 64 * 1024 * 1024
     client_id: str = ""
     newest_by: str = ""
+    old_readings: bool = False
     filters: bool = False
     must_change: bool = False
     receive: bool = False

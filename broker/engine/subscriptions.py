@@ -184,7 +184,9 @@ class SubscriptionRegistry:
             return query
         return align_choices(self._analyze_query(query))
 
-    def _find_or_create_dataflow_group(self, query: Query, analysis: QueryAnalysis) -> tuple[QueryGroup, QueryTemplateInstance]:
+    def _find_or_create_dataflow_group(
+        self, query: Query, analysis: QueryAnalysis
+    ) -> tuple[QueryGroup, QueryTemplateInstance]:
         assert self._analyze_query is not None
         plan, instance = self._plan_cache.find(analysis)
         key = (plan, "own clock") if query.has_own_clock and analysis.time_dependence is not None else plan

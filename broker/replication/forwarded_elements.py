@@ -11,8 +11,9 @@ from dataclasses import replace
 from typing import Any
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
-from triplewire.broker.model import ElementOutcome, Elements, Update, UpdateResult
+from triplewire.broker.model import ElementOutcome, Elements, LateReading, Update, UpdateResult
 from triplewire.broker.update.combined import build_element_update
+from triplewire.broker.update.late_readings import list_late_readings
 from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
@@ -46,9 +47,19 @@ def decode_response(body: bytes) -> UpdateResult:
         return UpdateResult(
             was_already_applied=document["replayed"],
             element_outcomes=None if outcomes is None else list(map(ElementOutcome, outcomes)),
+            late_readings=list(map(_decode_late_reading, document.get("late", ()))),
         )
     except (ValueError, KeyError, TypeError):
         raise EndpointError(f"the leader answered {body[:200]!r}") from None
+
+
+def _encode_late_reading(reading: LateReading) -> list[object]:
+    return [reading.subject, reading.predicate, str(reading.time), str(reading.stored_time), reading.checksum]
+
+
+def _decode_late_reading(fields: Any) -> LateReading:
+    subject, predicate, time, stored_time, checksum = fields
+    return LateReading(subject, predicate, parse_reading_time(time), parse_reading_time(stored_time), checksum)
 
 
 def _encode_update(update: Update) -> list[object]:
@@ -91,5 +102,7 @@ class ForwardedElementGate:
             update = key.attach_to_write_request(update, request.client_access, "")
         result = await self._write_executor.submit(update)
         assert result is not None
-        document = {"replayed": result.was_already_applied, "outcomes": result.element_outcomes}
+        document: dict[str, object] = {"replayed": result.was_already_applied, "outcomes": result.element_outcomes}
+        if result.delta is not None and result.delta.displaced:
+            document["late"] = list(map(_encode_late_reading, list_late_readings(result.delta)))
         await response.send(200, JSON_CONTENT_TYPE, json.dumps(document).encode())

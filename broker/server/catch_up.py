@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import POST
+from triplewire.broker.model import ClockTick
 from triplewire.spu.deadlines import NS_PER_SECOND
 from triplewire.spu.query_clock import HeldTime
 
@@ -94,10 +95,11 @@ class CatchUp:
         except TimeoutError:
             log.warning("time takes effect before all inputs have caught up (connectors.catch_up_s = %g)", limit_s)
         self._hold.end()
-        # The held deadlines are about to pass, and a kill must not bring back the time before them.
-        if self._save is not None:
+        if self._save is not None:  # otherwise the broker is stopping
+            # The held deadlines are about to pass, and a kill must not bring back the time before them.
             self._record_time(self._read_clock() + _LEAD_NS)
             await self._save()
+            await self._context.engine.scheduler.submit(ClockTick())
 
     async def _save_if_active(self) -> None:
         now_ns = self._read_clock()

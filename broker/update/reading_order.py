@@ -40,9 +40,9 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     newest_by_slot: dict[_Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
     outcomes = {}
     for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
-        slots = [slot for slot, inserted_time in _list_times(effect.inserted) if inserted_time == time]
+        slots = [slot for slot, inserted_time in list_times(effect.inserted) if inserted_time == time]
         replaced: dict[_Slot, datetime] = {}
-        for slot, old_time in _list_times(effect.deleted):
+        for slot, old_time in list_times(effect.deleted):
             if slot in slots:
                 replaced[slot] = max(replaced.get(slot, _NO_TIME), old_time if old_time <= horizon else _NO_TIME)
         newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=_NO_TIME)
@@ -67,7 +67,7 @@ def _are_in_order(effects: Sequence[Effect], times: Sequence[datetime], horizon:
 def select_observations(effect: Effect, time: datetime) -> set[Quad]:
     """Return the quads of an element's observations, with their blank nodes and the links to them."""
     replaced = {(quad.subject, quad.predicate) for quad in effect.deleted}
-    nodes = {slot[0] for slot, inserted_time in _list_times(effect.inserted) if inserted_time == time}
+    nodes = {slot[0] for slot, inserted_time in list_times(effect.inserted) if inserted_time == time}
     nodes -= {subject for subject, _ in replaced}
     nodes -= {quad.object for quad in effect.inserted if (quad.subject, quad.predicate) in replaced}
     quads = {quad for quad in effect.inserted if quad.object in nodes}
@@ -85,7 +85,8 @@ def parse_reading_time(text: str) -> datetime:
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def _list_times(quads: Iterable[Quad]) -> Iterator[tuple[_Slot, datetime]]:
+def list_times(quads: Iterable[Quad]) -> Iterator[tuple[_Slot, datetime]]:
+    """Yield the slot and the time of each quad whose object is a time."""
     for quad in quads:
         if (time := _read_time(quad.object)) is not None:
             yield (quad.subject, quad.predicate, quad.graph_name), time

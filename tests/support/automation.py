@@ -121,6 +121,8 @@ class AutomatedBroker(ManualClockCore):
         self.finish_background_tasks()
         with self.store.store_lock:
             for group in self.subscriptions.find_affected_query_groups(None):
+                if group.query_clock is not None:  # as after a failed evaluation of that group
+                    self.store.now_ns = group.query_clock.now_ns
                 self.background.move_to_background(
                     group, dict.fromkeys(group.subscriptions_by_instance, EvaluationTooSlow("slow"))
                 )

@@ -39,7 +39,11 @@ _METRICS = (
     ("inputs.lost", "input_messages_lost_total", "Messages that were dropped or deleted before inputs applied them"),
     ("inputs.waiting", "input_messages_waiting", "Messages that inputs have yet to process"),
     ("inputs.lag_s", "input_lag_seconds", "Time for which the oldest message of any input has been waiting"),
-    ("inputs.silence_s", "input_silence_seconds", "Longest time for which an input has received no message"),
+    (
+        "inputs.silence_s",
+        "input_silence_seconds",
+        "Longest time for which an input has had no reading that took effect",
+    ),
 )
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.model import ElementOutcome, Update, UpdateResult
 from triplewire.gates.connectors.message import InputMessage
 
 from .paths import MessagePathContext
@@ -60,6 +60,7 @@ class ConvertedMessage:
         is_atomic: Whether one refused element refuses the whole message.
         filters: Whether skipped and unmatched elements are intended, and so are not set aside.
         is_snapshot_changed: Whether the update with `before` has changed the dataset, which it can without any element.
+        result: The result of the update, once it is applied. Of the messages of a batch, only the first has it.
     """
 
     message: InputMessage
@@ -68,6 +69,7 @@ class ConvertedMessage:
     is_atomic: bool = False
     filters: bool = False
     is_snapshot_changed: bool = False
+    result: UpdateResult | None = None
 
     @property
     def pending(self) -> list[Element]:

@@ -28,6 +28,7 @@ from .paths import MessagePathContext, compile_json_elements_path
 from .reading_checks import check_readings
 from .repeated_hour import resolve_repeated_hour
 from .snapshot import load_before_update
+from .times import ReadingYearCheck
 from .values import ValueReader
 
 _MIN_EXCERPT_BODY_BYTES = 4096
@@ -71,6 +72,7 @@ class MessageToUpdateConverter:
         self._value_reader = ValueReader(path, config, self._update_variables, self._profile.namespaces)
         self._needs_parsed_json_body = bool(each) or self._value_reader.needs_parsed_json_body
         self._time_name = config.newest_by.removeprefix("?")
+        self._year_check = ReadingYearCheck(config)
         self._required_names = [name for name, variable in self._update_variables.items() if variable.is_required]
         sparql = self._profile.updates[self._update_id].sparql
         self.has_variable_graph = _has_variable_graph(sparql)
@@ -161,9 +163,11 @@ class MessageToUpdateConverter:
 
     def _parse_time(self, value: object) -> datetime:
         try:
-            return parse_reading_time(str(value.get("value") if isinstance(value, dict) else value))
+            time = parse_reading_time(str(value.get("value") if isinstance(value, dict) else value))
         except ValueError:
             raise ValueError(f"?{self._time_name}: newest_by needs a time in the years 1 to 9999") from None
+        self._year_check.check(time)
+        return time
 
 
 def _has_variable_graph(sparql: str) -> bool:

@@ -21,6 +21,9 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # larger unit, or comes from a clock that was never set.
 _MIN_PLAUSIBLE_UNIX_TIME_S = 315_532_800  # the year 1980
 _MAX_PLAUSIBLE_UNIX_TIME_S = 7_258_118_400  # the year 2200
+_FIRST_PLAUSIBLE_YEAR = 1980
+_FIRST_IMPLAUSIBLE_YEAR = 2200
+_YEARS_OF_UNSET_CLOCKS = {1, 1601, 1970}  # the epochs of .NET and Go, of Windows, and of Unix
 _UNITS_PER_SECOND = {"epoch_s": 1, "epoch_ms": 10**3, "epoch_us": 10**6, "epoch_ns": 10**9}
 _NUMBER_PATTERN = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
 _XSD_DATETIME_WITH_ZONE_PATTERN = re.compile(r"[0-9]{4}-..-..T..:..:[0-9.]+(Z|[+-]..:..)")
@@ -133,6 +136,33 @@ class MessageTimestampParser:
         if first > second:
             raise ValueError(f"{local.isoformat()} does not exist in {zone.key}")
         return first, second
+
+
+class ReadingYearCheck:
+    """The check that a reading's time does not come from a clock that was never set, in whichever format it arrives.
+
+    Unlike a small Unix time, a written date before 1980 can be meant, as in a series of weather records. So only the
+    years are refused in which clocks start, and those only until another old year shows that the input loads old data.
+    """
+
+    def __init__(self, config: InputConfig) -> None:
+        self._accepts_any_year = config.old_readings
+        self._has_seen_old_data = False
+
+    def check(self, time: datetime) -> None:
+        """Raise `ValueError` if the time of a reading is implausible."""
+        if _FIRST_PLAUSIBLE_YEAR <= time.year < _FIRST_IMPLAUSIBLE_YEAR or self._accepts_any_year:
+            return
+        if time.year < _FIRST_PLAUSIBLE_YEAR:
+            # A time zone can move a clock's first hours into the year before.
+            next_day = time + timedelta(days=1)
+            self._has_seen_old_data |= _YEARS_OF_UNSET_CLOCKS.isdisjoint((time.year, next_day.year))
+            if self._has_seen_old_data:
+                return
+        raise ValueError(
+            f"{time.isoformat()} seems to come from a clock that was not set; correct the device's clock, or set "
+            "old_readings = true if the time is right"
+        )
 
 
 def format_unix_time_as_xsd_datetime(seconds: Decimal) -> str:

@@ -61,6 +61,7 @@ async def apply_elements(
             return False
         if _assign_outcomes(pending, result, must_match=must_match):
             first.is_snapshot_changed = before is not None and not _has_changed_nothing(result)
+            first.result = result
             return True
 
 
@@ -75,6 +76,7 @@ def build_plain_request(message: ConvertedMessage) -> Elements | None:
 def record_plain_result(message: ConvertedMessage, result: UpdateResult) -> None:
     """Give the elements their outcomes, after the store has written the request from `build_plain_request`."""
     _assign_outcomes(message.pending, result, must_match=False)
+    message.result = result
 
 
 def _build_request(elements: Sequence[Element], before: Update | None, *, must_match: bool = False) -> Elements:

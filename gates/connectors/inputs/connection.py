@@ -24,6 +24,7 @@ _PROCESSING_SETTINGS = (
     "retained",
     "batch",
     "newest_by",
+    "old_readings",
     "filters",
     "must_change",
     "accept_refused",

@@ -61,7 +61,7 @@ class InputConnector:
         backlog, dropped_count, problem = self.intake.describe_state()
         now = time.monotonic()
         lag_s = 0 if backlog.waiting_since is None else round(now - backlog.waiting_since, 3)
-        silence_s = 0 if backlog.message_count else round(now - self.ledger.last_arrival_at, 3)
+        silence_s = round(self.ledger.silence.duration_s, 3)
         refusal_problem = self.ledger.describe_problem()
         loss = self.ledger.describe_loss()
         is_behind = not problem and lag_s > config.max_lag_s
@@ -69,7 +69,7 @@ class InputConnector:
             at_server = ", and more at the server" if backlog.has_uncounted_messages else ""
             problem = f"{lag_s:.0f} s behind; waiting messages: {backlog.message_count}{at_server}"
         elif not problem and 0 < config.max_silence_s < silence_s:
-            problem = f"no message for {silence_s:.0f} s (max_silence_s)"
+            problem = self.ledger.silence.describe()
         return {
             **self.ledger.report(),
             "lost": dropped_count + self.state_file.losses.message_count,

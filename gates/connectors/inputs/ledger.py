@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.model import ElementOutcome
+from triplewire.broker.model import ElementOutcome, UpdateResult
+from triplewire.broker.update.late_readings import list_late_readings
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import Part, Refusal, digest_body
 
 from .future_readings import FutureReadingMonitor, describe_future_reading
+from .late_readings import LateReadingMonitor
 from .refusals import RefusalMonitor
 from .settings import SettingsSwitch
+from .silence import SilenceMonitor
 
 if TYPE_CHECKING:
     from .secret_mask import SecretMask
@@ -61,7 +63,7 @@ class InputLedger:
         mask: SecretMask | None = None,
         reports_last_refusal: bool = False,
     ) -> None:
-        self.last_arrival_at = time.monotonic()
+        self.silence = SilenceMonitor()
         self._input_name = input_name
         self._state_file = state_file
         self._settings = settings
@@ -70,7 +72,9 @@ class InputLedger:
         self._is_snapshot_incomplete = False
         self._element_counts = dict.fromkeys(ElementOutcome, 0)
         self._future_readings = FutureReadingMonitor(input_name)
+        self._late_readings = LateReadingMonitor(input_name, self.hide_in_text)
         settings.add_listener(lambda _: self._future_readings.forget())
+        settings.add_listener(lambda _: self._late_readings.forget())
         self._refusals = RefusalMonitor(
             input_name, is_persistent=state_file.is_persistent, reports_last_refusal=reports_last_refusal
         )
@@ -95,20 +99,20 @@ class InputLedger:
         if self._is_snapshot_incomplete and not problem:
             reason = self._refusals.last_refusal or "before the start"
             problem = f"the current document has a refused element ({reason}), so `before` has not run"
-        return "; ".join(filter(None, (problem, self._future_readings.describe_problem())))
+        problems = problem, self._future_readings.describe_problem(), self._late_readings.describe_problem()
+        return "; ".join(filter(None, problems))
 
     # --- counting -----------------------------------------------------------------------------------------------
-
-    def record_arrival(self) -> None:
-        """Note that a new message has ended the input's silence."""
-        self.last_arrival_at = time.monotonic()
 
     def count_applied(self, converted: ConvertedMessage) -> None:
         """Count a message whose elements have their outcomes, and log some of the dropped ones."""
         counters, message = self._counters, converted.message
         counters.taken += 1
         self._refusals.is_timing_out = False
+        if converted.result is not None:
+            self._follow_late_readings(converted.result)
         outcomes = [element.outcome for element in converted.elements if element.outcome is not None]
+        self._track_silence(converted, outcomes)
         if outcomes and outcomes.count(ElementOutcome.CHANGED) == len(outcomes):
             self._element_counts[ElementOutcome.CHANGED] += len(outcomes)
             return
@@ -124,10 +128,29 @@ class InputLedger:
             counters.unchanged += 1
             counters.last_unchanged = message.topic[:200]
 
+    def _track_silence(self, converted: ConvertedMessage, outcomes: Sequence[ElementOutcome]) -> None:
+        if converted.message.is_mqtt_retained:  # it may be of any age
+            return
+        is_empty_snapshot = not outcomes and converted.before is not None
+        if ElementOutcome.CHANGED in outcomes or ElementOutcome.UNCHANGED in outcomes or is_empty_snapshot:
+            self.silence.record_effect()
+        else:
+            self.silence.record_without_effect(outcomes)
+
+    def _follow_late_readings(self, result: UpdateResult) -> None:
+        if result.delta is None:
+            self._late_readings.record_late(result.late_readings)
+            return
+        self._late_readings.record_change(result.delta)
+        if result.delta.displaced:
+            self._late_readings.record_late(list_late_readings(result.delta))
+
     def count_refused(self, refusal: Refusal, converted: ConvertedMessage | None = None) -> None:
         """Count a message of which nothing was applied because of an error, and log some of them."""
         self._counters.taken += 1
-        self._element_counts[ElementOutcome.REFUSED] += _count_elements(converted)
+        element_count = _count_elements(converted)
+        self._element_counts[ElementOutcome.REFUSED] += element_count
+        self.silence.record_without_effect([ElementOutcome.REFUSED] * element_count)
         self._log_refusal(refusal)
 
     def _log_refusal(self, refusal: Refusal) -> None:

@@ -94,7 +94,6 @@ class PostIntake:
             InputClosed: The input has stopped before it looked at the message.
             BrokerError: The message is refused, or the broker cannot apply updates at the moment.
         """
-        self._ledger.record_arrival()
         message = InputMessage(f"{INPUTS_URL_PATH}/{post.input_name}", post.body, datetime.now(UTC))
         lock = asyncio.Lock()
         if post.idempotency_key:  # a repetition must find the elements that the first attempt has set aside

@@ -59,8 +59,6 @@ class SourceIntake:
                 messages = await self._source.receive()
                 self._deliveries = deque(map(Delivery, messages))
                 self._next_message_waiting_since = None
-                if not all(message.is_mqtt_retained for message in messages):  # those may be of any age
-                    self._ledger.record_arrival()
                 if messages:
                     await self._process(messages)
                 await self._ledger.keep_up_losses()

@@ -40,6 +40,7 @@ class FeedSource:
         self._path = path
         self.client = client
         self.last_error = ""
+        self.has_caught_up = False  # whether a document has been processed
         self._every_s = every_s
         self._processed_document: FeedDocument | None = None
         self._next_poll_at = 0.0
@@ -79,6 +80,7 @@ class FeedSource:
         """Remember the processed document, so that it is not delivered again."""
         for message in messages:
             self._processed_document = message.ack_handle
+            self.has_caught_up = True
 
     async def close(self) -> None:
         """Close the connection."""
