@@ -14,6 +14,7 @@ class OneBatchSource:
     """A source with one batch of messages. It notes the number of applied updates at each acknowledgment."""
 
     acknowledges_without_round_trip = True
+    has_caught_up = False
     backlog, last_error, dropped_message_count = Backlog(), "", 0
 
     def __init__(self, messages, statistics):
