@@ -194,16 +194,17 @@ class RemoteStreamSource:
             ):
                 status = response.status_code
         except httpx.HTTPError as error:
-            return f"no response: {format_reason(error)}"
+            return redact_url_credentials(f"no response: {format_reason(error)}")
         if status in _GATEWAY_ERROR_STATUSES:
             return f"the response has the status {status}"
         self._last_contact_at = time.monotonic()
         return ""
 
     def _report_outage(self, reason: str) -> None:
-        outage = redact_url_credentials(f"cannot read from {self._upstream_url}: {reason:.300}")
+        url = redact_url_credentials(self._upstream_url)
+        outage = f"{reason:.400}" if url in reason else f"cannot read from {url}: {reason:.300}"
         if not self._outage:
-            log.warning("%s %s", self._target_feed.name, outage)
+            log.warning("%s: %s", self._target_feed.name, outage)
         self._outage = outage
 
     def _record_contact(self) -> None:

@@ -152,6 +152,27 @@ async def test_publisher_is_refused_while_history_exceeds_byte_limit():
         await until(lambda: feed.stored_event_count == 3)
 
 
+async def test_removal_is_applied_with_the_following_addition_even_while_the_broker_stops():
+    broker = SchedulerHarness()
+    feed = store_sink(broker.scheduler)
+    try:
+        broker.scheduler.write_admission.stop()
+        await feed.publish(
+            [
+                item("s#0", b"<urn:a> <urn:p> 1 .", event_type="first"),
+                item("s#1-removed", b"<urn:a> <urn:p> 1 .", event_type="removed"),
+                item("s#1", b'<urn:a> <urn:p> "} \\\\u0041" .', event_type="added"),
+            ],
+            "us",
+        )
+        async with run_background_task(feed.run()):
+            await until(lambda: not feed.unstored_event_count)
+        rows = await broker.whole(f"SELECT ?o {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?o }} }}")
+        assert [value.value for (value,) in rows] == ["} \\u0041"]
+    finally:
+        await broker.scheduler.close()
+
+
 async def test_events_wait_for_a_failing_store():
     writes = FakeWriter()
     writes.failures = [StoreError("the disk is full"), EndpointUnavailable("no response")]
