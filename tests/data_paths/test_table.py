@@ -1,4 +1,4 @@
-"""One table of faults for everything that moves data: inputs, outputs, followers, replicas and histories.
+"""One table of faults for everything that moves data: inputs, outputs, followers, replicas, histories and streams.
 
 In each cell, numbered data arrives exactly once, or `/health` names the part and the cause. When the fault ends, data
 flows again and the status returns to `ok`. `row.py` has the columns, and `rows/` has the rows.
@@ -20,7 +20,7 @@ from triplewire.broker.config.connector_kinds import INPUT_KINDS, OUTPUT_KINDS
 from triplewire.broker.config.stream_checks import ALLOWED_SETTINGS_BY_STREAM_KIND
 
 from . import rows
-from .row import COLUMNS, Row
+from .row import COLUMNS, CannotOccur, Row
 from .site import SharedKafka, Site
 
 CONCURRENT_CELLS = 6
@@ -35,6 +35,7 @@ def list_kinds():
         *(("copy", role) for role in ("follower", "replica", "writer")),
         *(("history", source) for source in ("local", "replicated")),
         *(("relay link", node) for node in ("relay", "broker")),
+        ("store", "remote"),
     ]
 
 
@@ -88,3 +89,8 @@ def test_cell(outcomes, row, column):
 
 def test_every_kind_has_a_row():
     assert {kind for row in ROWS for kind in row.covers} == set(list_kinds())
+
+
+def test_every_cell_has_a_test_or_a_reason():
+    cells = {(row.__name__, column): getattr(row, column, None) for row in ROWS for column in COLUMNS}
+    assert not [name for name, cell in cells.items() if not (callable(cell) or isinstance(cell, CannotOccur))]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from abc import abstractmethod
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import httpx
 from paho.mqtt import publish
 from support.feeds import FeedServer
-from support.kafka_topics import create_topic, produce
+from support.kafka_topics import create_topic, delete_records, produce
 from support.numbered_readings import fetch_readings, format_overrides, run_connectors_command
 from support.running import free_port
 from support.value_histories import HTTP
@@ -19,11 +19,17 @@ from data_paths.link import HOST
 from data_paths.row import TIMEOUT_S, Row
 
 # A repeated reading gets another blank node, and so shows in the dataset.
-_UPDATE = "INSERT { [] <urn:n> ?n } WHERE {}"
+_CONVERSION = {
+    "update": "DELETE { <urn:device> <urn:at> ?old } "
+    "INSERT { <urn:device> <urn:at> ?at . [] <urn:n> ?n . GRAPH ?g { <urn:device> <urn:has> ?n } } "
+    "WHERE { OPTIONAL { <urn:device> <urn:at> ?old } }",
+    "bindings": {"n": "n", "at": "at", "g": "graph"},
+    "types": {"n": "xsd:integer", "at": "xsd:dateTime", "g": "iri"},
+}
 
 
-def build_reading(number, **members):
-    return {"n": number, "at": datetime.now(UTC).isoformat(), **members}
+def build_reading(number, age=timedelta(), graph="urn:readings"):
+    return {"n": number, "at": (datetime.now(UTC) - age).isoformat(), "graph": graph}
 
 
 class Input(Row):
@@ -35,9 +41,8 @@ class Input(Row):
     def deliver(self, readings):
         """Hand readings to the peer, each as a message of its own if the peer has a queue."""
 
-    def start(self, **settings):
-        conversion = {"update": _UPDATE, "bindings": {"n": "n"}, "types": {"n": "xsd:integer"}}
-        self.broker = self.start_with(format_overrides("inputs", {"a": conversion | self.settings | settings}))
+    def start(self):
+        self.broker = self.start_with(format_overrides("inputs", {"a": _CONVERSION | self.settings}))
 
     def start_with(self, overrides):
         return self.site.start_broker(*overrides)
@@ -51,24 +56,67 @@ class Input(Row):
     def read_report(self):
         return self.read_health()["inputs"]["of"]["a"]
 
-    def discard_set_aside(self):
+    def wait_until_connected(self):
+        self.expect_delivery()
+
+    def expect_health(self):
+        def is_healthy():
+            if "max_silence_s" in self.settings:  # or the silence could begin again on a slow machine
+                self.send_more(1)
+                self.expect_delivery()
+            return self.read_health()["status"] == "ok"
+
+        wait_until(is_healthy, message=self.describe)
+
+    def expect_reported_loss(self, *causes):
+        """Check that `/health` reports a loss while further readings arrive, until the operator dismisses it."""
+        self.expect_problem(*causes)
+        self.send_more()
+        self.expect_delivery()
+        self.expect_problem(*causes)
         result = run_connectors_command(self.broker, "discard", "a", "--all")
         assert result.exit_code == 0, result.output
+        self.expect_recovery()
 
     def refuses_one(self):
+        """One message cannot become an update, and the update of another is refused."""
         self.start_working()
-        self.deliver([build_reading("no number")])
-        wait_until(lambda: self.read_report()["set_aside"])
+        self.expect_set_aside(build_reading("no number"), "no number")
+        self.expect_set_aside(build_reading(0, graph="urn:triplewire:inferred"), "urn:triplewire:inferred")
+
+    def expect_set_aside(self, reading, cause):
+        count = self.read_report()["set_aside"] + 1
+        self.deliver([reading])
+        wait_until(lambda: self.read_report()["set_aside"] == count, message=self.describe)
         self.expect_recovery()
         report = self.read_report()
-        assert report["set_aside"] == 1
-        assert "no number" in report["last_refusal"]
+        assert report["set_aside"] == count
+        assert cause in report["last_refusal"]
+
+    def no_effect(self):
+        """The readings lack their value, which `filters` permits. Then the device's clock is set back."""
+        self.settings |= {"filters": True, "newest_by": "at", "max_silence_s": TIMEOUT_S}
+        self.start_working()
+        self.expect_silence(lambda: build_reading(None))
+        self.expect_silence(lambda: build_reading(0, age=timedelta(days=1)))
+
+    def expect_silence(self, create_reading):
+        """Check that `/health` reports silence although readings keep arriving, and recovers with good ones."""
+
+        def deliver_and_check():
+            count = self.read_report()["taken"]
+            self.deliver([create_reading()])
+            wait_until(lambda: self.read_report()["taken"] > count)
+            return self.read_report()["silence_s"] > TIMEOUT_S
+
+        wait_until(deliver_and_check, message=self.describe)
+        self.expect_problem("max_silence_s")
+        self.expect_recovery()
 
 
 class MqttInput(Input):
     covers = (("input", "MQTT"),)
-    quick = ("dies_later", "refuses_one")
-    is_silent = None
+    quick = ("dies_later", "refuses_one", "lost_position")
 
     def __init__(self, site):
         super().__init__(site)
@@ -85,10 +133,22 @@ class MqttInput(Input):
     def send_before_first_contact(self):
         """Send nothing, because the server keeps messages only for a client that has subscribed."""
 
+    def lost_position(self):
+        """Mosquitto restarts without its sessions."""
+        self.start_working()
+        self.link.cut()
+        self.mosquitto.stop()
+        (self.site.folder / "mosquitto.db").unlink()
+        self.mosquitto.log.unlink()
+        self.mosquitto.start()
+        self.send(self.take_numbers())
+        self.link.restore()
+        self.wait_until_connected()
+        self.expect_reported_loss("session")
+
 
 class KafkaInput(Input):
     covers = (("input", "Kafka"),)
-    dies_later = is_silent = None
 
     def __init__(self, site):
         super().__init__(site)
@@ -98,6 +158,16 @@ class KafkaInput(Input):
 
     def deliver(self, readings):
         produce(self.site.kafka, self.site.name, [{"value": json.dumps(each).encode()} for each in readings])
+
+    def lost_position(self):
+        """Kafka deletes records before the input has read them."""
+        self.start_working()
+        self.link.cut()
+        self.send(self.take_numbers(17))
+        delete_records(self.site.kafka, self.site.name)
+        self.send_more()
+        self.link.restore()
+        self.expect_reported_loss("17 ")
 
 
 class FeedInput(Input):
@@ -137,7 +207,7 @@ class PostedInput(Input):
 
     covers = (("input", "posted"),)
     outage_cause = "max_silence_s"
-    quick = ("refuses_one",)
+    quick = ("refuses_one", "no_effect")
 
     def __init__(self, site):
         super().__init__(site)
@@ -168,13 +238,6 @@ class PostedInput(Input):
     def read(self):
         self._post_unconfirmed()
         return super().read()
-
-    def expect_health(self):
-        def is_healthy():
-            self.send_more(1)  # or the silence could begin again on a slow machine
-            return self.read_health()["status"] == "ok"
-
-        wait_until(is_healthy, message=self.describe)
 
     def lost_position(self):
         """The sender does not know which of its posts have arrived, and repeats them, also after a restart."""
