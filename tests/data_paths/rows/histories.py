@@ -50,7 +50,7 @@ class History(Recording):
 
     covers = (("history", "local"),)
     part = "history"
-    quick = ("refuses_one", "no_effect", "lost_position")
+    quick = ("lost_position",)
 
     def __init__(self, site):
         super().__init__(site)

@@ -116,7 +116,7 @@ class Input(Row):
 
 class MqttInput(Input):
     covers = (("input", "MQTT"),)
-    quick = ("dies_later", "refuses_one", "lost_position")
+    quick = ("dies_later", "lost_position")
 
     def __init__(self, site):
         super().__init__(site)
@@ -174,7 +174,7 @@ class FeedInput(Input):
     """A feed whose document has the readings since the last one that the input has processed."""
 
     covers = (("input", "polled"),)
-    quick = ("down_at_start", "dies_later", "refuses_one")
+    quick = ("dies_later",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -207,7 +207,7 @@ class PostedInput(Input):
 
     covers = (("input", "posted"),)
     outage_cause = "max_silence_s"
-    quick = ("refuses_one", "no_effect")
+    quick = ("no_effect",)
 
     def __init__(self, site):
         super().__init__(site)
