@@ -6,6 +6,8 @@
 // - An outer login is that of a proxy or a host application. The page has no token, and the browser's cookies admit its
 //   requests. A broker without authentication counts as an outer login without a name.
 //
+// If the broker has public data, the page can also be anonymous. Logging in then counts as a change of user.
+//
 // A token is held only in this module's memory. The page asks the broker regularly whether the login still holds.
 //
 // One load of the page serves one user. When the login ends or the user changes, this module emits "logout" and accepts
@@ -19,6 +21,7 @@ const RENEWAL_FRACTION = 0.75; // of a token's lifetime
 const RETRY_MS = 5000;
 const CHECK_INTERVAL_MS = 5000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
+const NOBODY = "nobody"; // who has authenticated an anonymous caller
 const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
 
 /**
@@ -50,6 +53,8 @@ export const session = new EventTarget();
 export const isAdmitted = () => login !== null;
 /** Return whether the user is logged in, with a token or with an outer login in its place. */
 export const hasToken = () => Boolean(login?.name);
+/** Return whether the page has only the rights that a broker with authentication gives to everybody. */
+export const isAnonymous = () => login?.authenticatedBy === NOBODY;
 /** Return whether the page sends a token itself. */
 export const hasOwnToken = () => Boolean(login?.token);
 export const clientName = () => login?.name ?? "";
@@ -79,14 +84,18 @@ export async function resumeSession() {
   await renew();
 }
 
-/** Use the outer login. Throw the broker's error if there is none, or if the broker does not respond. */
-export async function resumeOuterLogin() {
+/**
+ * Use the outer login, or with `mayBeAnonymous` the public rights. Throw the broker's error if there is neither, or if
+ * the broker does not respond. That error has `isPublic` if there are public rights.
+ */
+export async function resumeOuterLogin(mayBeAnonymous) {
   const identity = await fetchIdentity().catch(error => {
     // A proxy or an application may pass only the paths that it knows.
     if (paths.session || ![403, 404].includes(error.status)) throw error;
     return { name: null, isUncheckable: true };
   });
   if (isAdmitted()) return;
+  if (identity.authenticatedBy === NOBODY && !mayBeAnonymous) throw createLoginError({ isPublic: true });
   useLogin(identity);
   if (hasToken()) otherWindows.postMessage("login");
 }
@@ -109,6 +118,7 @@ export function logOut() {
 
 const identify = identity => (identity?.name ? `${identity.authenticatedBy}:${identity.name}` : null);
 const createHeader = token => (token ? { Authorization: `Bearer ${token}` } : {});
+const createLoginError = details => Object.assign(new Error("log in"), { status: 401, needsLogin: true }, details);
 const emit = (eventType, detail = null) => session.dispatchEvent(new CustomEvent(eventType, { detail }));
 
 /** Make `newLogin` the current login, or end the current one if the user has changed or may no longer read. */
@@ -139,6 +149,7 @@ function endLogin(reason, finished = null) {
 async function fetchIdentity(token = null) {
   const identity = await fetchJson(paths.whoami, { headers: createHeader(token) });
   const { name, authenticated_by: authenticatedBy, scopes, writable_graphs: writableGraphs, streams } = identity;
+  if (authenticatedBy === NOBODY && !scopes.includes("query")) throw createLoginError(); // no view would work
   return { name, authenticatedBy, scopes, writableGraphs, streams };
 }
 
@@ -204,12 +215,14 @@ async function fetchNewToken() {
   if (generation !== startGeneration) return;
   if (grant) useGrant(grant);
   else if (grant === null && login?.hasSession) endLogin("expiry");
-  else if (!isAdmitted() || login.hasSession) scheduleRenewal(RETRY_MS);
+  else if (isAnonymous() ? grant === undefined : mayGetToken()) scheduleRenewal(RETRY_MS);
 }
+
+const mayGetToken = () => !isAdmitted() || isAnonymous() || login.hasSession;
 
 function scheduleRenewal(delayMs) {
   clearTimeout(renewalTimer);
-  renewalTimer = setTimeout(() => (!isAdmitted() || login.hasSession) && renew(), Math.min(delayMs, MAX_TIMER_MS));
+  renewalTimer = setTimeout(() => mayGetToken() && renew(), Math.min(delayMs, MAX_TIMER_MS));
 }
 
 function useGrant({ access_token: token, client_id: name, scope, role, writable_graphs: writableGraphs, expires_in }) {
@@ -237,10 +250,14 @@ session.addEventListener("unauthorized", () => {
 otherWindows.onmessage = ({ data }) => {
   if (data === "logout") {
     if (hasOwnToken()) endLogin("logout");
-  } else if (isAdmitted() && !hasOwnToken()) checkLogin();
-  else renew();
+    return;
+  }
+  const hasOuterLogin = isAdmitted() && !hasOwnToken();
+  if (hasOuterLogin) checkLogin();
+  if (!hasOuterLogin || isAnonymous()) renew();
 };
 
-setInterval(() => hasToken() && checkLogin(), CHECK_INTERVAL_MS);
+const needsChecks = () => hasToken() || isAnonymous();
+setInterval(() => needsChecks() && checkLogin(), CHECK_INTERVAL_MS);
 // Timers stand still while a phone sleeps, and are slowed in a hidden window.
-document.addEventListener("visibilitychange", () => !document.hidden && hasToken() && checkLogin());
+document.addEventListener("visibilitychange", () => !document.hidden && needsChecks() && checkLogin());

@@ -1,7 +1,7 @@
 // What the Query view shows in place of empty results.
 
 import { sendQuery } from "../api/broker.js";
-import { hasToken } from "../api/session.js";
+import { hasToken, isAnonymous } from "../api/session.js";
 import { diagnose } from "../diagnosis/diagnose.js";
 import { renderDiagnosis } from "../diagnosis/diagnosis_view.js";
 import { inAnyGraph } from "../data/dataset_statistics.js";
@@ -74,7 +74,7 @@ export function createNoRowsPlaceholder(results, runText) {
 function createNoDataState() {
   return emptyState(
     "Database",
-    hasToken() ? "The broker has no data that you may read" : "The broker has no data yet",
+    hasToken() || isAnonymous() ? "The broker has no data that you may read" : "The broker has no data yet",
     "Import an RDF or CSV file, or start the live sample.",
     el("a", { class: "button", href: routeHref("data") }, "Import data or try the sample"),
   );

@@ -1,6 +1,7 @@
 // Elements that report the state of query results.
 
 import { FULL_EVALUATION_PREFIX, explainQuery } from "../api/broker.js";
+import { isAnonymous } from "../api/session.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
@@ -55,7 +56,8 @@ export function createEvaluationBadge(results) {
   results.addEventListener("reset", async () => {
     const { sparql, isLive } = results;
     badge.hidden = true;
-    const explanation = isLive && (await explainQuery(sparql).catch(() => null)); // the subscription reports errors itself
+    if (!isLive || isAnonymous()) return;
+    const explanation = await explainQuery(sparql).catch(() => null); // the subscription reports errors itself
     if (!explanation || results.sparql !== sparql || !results.isLive) return;
     const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
     const warnings = explanation.warnings.map(({ message }) => el("p", {}, message));

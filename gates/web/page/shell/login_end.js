@@ -34,6 +34,19 @@ function writeEndedLogin(note) {
   }
 }
 
+/** Leave the public views for the login form. The route stays, so the user continues there. */
+export function openLoginForm() {
+  writeEndedLogin({ reason: "login" });
+  if (!readEndedLogin().reason) blankRoute();
+  location.reload();
+}
+
+/** Return whether the page has to show the login form even if there are public views, as after the end of a login. */
+export function expectsLogin() {
+  const { id, state } = currentRoute();
+  return Boolean(readEndedLogin().reason || state?.owner) || id === LOGIN_TAB_ID;
+}
+
 /** While logged out, clear the URL if it belongs to a user. It is restored when that user logs in. */
 export function hideUsersRoute() {
   const { id, parameters, state } = currentRoute();

@@ -2,8 +2,8 @@
 
 import { isAdmitted, resumeOuterLogin, resumeSession, session } from "../api/session.js";
 import { paths } from "../api/settings.js";
-import { el } from "../ui/dom.js";
-import { adoptUser, hideUsersRoute, installLoginEnd } from "./login_end.js";
+import { button, el } from "../ui/dom.js";
+import { adoptUser, expectsLogin, hideUsersRoute, installLoginEnd } from "./login_end.js";
 import { installLinkReload, welcomeInvitedPerson } from "./login_link.js";
 
 const RETRY_MS = 5000;
@@ -22,9 +22,13 @@ export async function logInAtStart(container, loginView) {
 async function waitForLogin(container, loginView) {
   const loggedIn = new Promise(resolve => session.addEventListener("change", resolve, { once: true }));
   const page = el("section", { id: "panel-login", class: "entry-page" }, loginView.element);
+  const skipLogin = () => resumeOuterLogin(true).catch(error => loginView.showError(error.message));
+  const skipOffer = el("div", {}, button("Continue without logging in", skipLogin));
+  const mayBeAnonymous = !expectsLogin();
   while (!isAdmitted()) {
-    const error = await resumeOuterLogin().catch(error => error);
-    if (isAdmitted()) return;
+    const error = await resumeOuterLogin(mayBeAnonymous).catch(error => error);
+    if (isAdmitted()) break;
+    if (error.isPublic && !skipOffer.isConnected) loginView.element.firstChild.after(skipOffer);
     if (!page.isConnected && (paths.session || error.needsLogin)) {
       hideUsersRoute();
       container.append(page);
@@ -35,4 +39,5 @@ async function waitForLogin(container, loginView) {
     const retryDelay = new Promise(resolve => mayPass && setTimeout(resolve, RETRY_MS));
     await Promise.race([loggedIn, retryDelay]);
   }
+  skipOffer.remove();
 }

@@ -5,6 +5,7 @@ import {
   hasOwnToken,
   hasToken,
   invitedRole,
+  isAnonymous,
   logOut,
   may,
   mayConsumeStreams,
@@ -12,6 +13,7 @@ import {
 } from "../api/session.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
+import { openLoginForm } from "./login_end.js";
 
 /** The tabs that not every client can use. The others need only the scope `query`. */
 const IS_USABLE_BY_TAB_ID = {
@@ -28,10 +30,11 @@ export function installUserFrame(tabs) {
   const logoutButton = button("Log out", () => (invitedRole() ? confirmLogout() : logOut()), { class: "quiet" });
   const userInfo = el("span", { id: "user" }, nameLabel, " ", logoutButton);
   document.getElementById("theme").before(userInfo);
+  if (isAnonymous()) userInfo.replaceChildren(button("Log in", openLoginForm));
   const showUser = () => {
     for (const scope of ["update", "admin"]) document.body.classList.toggle(`lacks-${scope}`, !may(scope));
     for (const [id, isUsable] of Object.entries(IS_USABLE_BY_TAB_ID)) tabs.setAvailable(id, isUsable());
-    userInfo.hidden = !hasToken();
+    userInfo.hidden = !hasToken() && !isAnonymous();
     logoutButton.hidden = !hasOwnToken(); // only the proxy or the application can end its login
     nameLabel.textContent = `Logged in as ${clientName()}${invitedRole() ? ` (${invitedRole()})` : ""}`;
   };
