@@ -3,7 +3,9 @@
 X-Forwarded-Prefix is the path under which the proxy serves the broker, and which the proxy strips from requests.
 
 Any client can send these headers, so they are read only from trusted addresses. Hops are read from last to first,
-and reading stops at the first untrusted address, because everything before it may be forged.
+and reading stops at the first untrusted address, because everything before it may be forged. A proxy usually
+sets one kind of header and passes the other on as the client has sent it. So if the two name different clients, neither
+is believed.
 """
 
 from __future__ import annotations
@@ -54,7 +56,18 @@ class TrustedProxies:
         prefix = _join_header_values(headers, b"x-forwarded-prefix").strip().rstrip("/")
         if _VALID_PATH_PREFIX_PATTERN.fullmatch(prefix) is not None:
             scope["root_path"] = prefix
-        hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded")) or _parse_x_forwarded_hops(headers)
+        hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded"))
+        x_hops = _parse_x_forwarded_hops(headers)
+        if hops and any(hop["for"] for hop in x_hops) and self._find_client(hops) != self._find_client(x_hops):
+            return
+        self._apply_hops(hops or x_hops, scope)
+
+    def _find_client(self, hops: list[dict[str, str]]) -> object:
+        scope: dict[str, Any] = {"headers": []}
+        self._apply_hops(hops, scope)
+        return scope.get("client")
+
+    def _apply_hops(self, hops: list[dict[str, str]], scope: dict[str, Any]) -> None:
         for hop in reversed(hops):
             if hop.get("proto", "").lower() in _ALLOWED_URL_SCHEMES:
                 scope["scheme"] = hop["proto"].lower()

@@ -51,6 +51,12 @@ async def apply_proxy_headers(peer, *headers):
             [(b"forwarded", b"for=6.6.6.6;host=evil, for=1.2.3.4;proto=https;host=a.org")],
             ("1.2.3.4", "https", "a.org"),
         ),
+        (PROXY, [(b"forwarded", b"for=6.6.6.6"), (b"x-forwarded-for", b"1.2.3.4")], (PROXY, "http", "inner")),
+        (
+            PROXY,
+            [(b"forwarded", b"for=1.2.3.4;proto=https"), (b"x-forwarded-for", b"6.6.6.6, 1.2.3.4")],
+            ("1.2.3.4", "https", "inner"),
+        ),
         (PROXY, [(b"forwarded", b"for=_hidden;proto=https")], (PROXY, "https", "inner")),
         (PROXY, [(b"x-forwarded-for", b"1.2.3.4:555")], ("1.2.3.4", "http", "inner")),
         (PROXY, [(b"x-forwarded-for", b'";,=')], (PROXY, "http", "inner")),
