@@ -33,7 +33,7 @@ def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
     Raises:
         UnsupportedOperation: SERVICE or LOAD names a host that is not in the settings.
     """
-    if not contains_any(sparql, "SERVICE", "LOAD"):
+    if not may_have_remote_access(sparql):
         return sparql
     raise_if_text_is_file_name(sparql)  # such as load_rooms.ru
     all_tokens = list(tokens(sparql))
@@ -49,6 +49,19 @@ def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
             elif _is_load_keyword_without_space(all_tokens, index) and not _is_host_allowed(token, config.load_hosts):
                 raise _build_forbidden_load_error(token)
     return replace_text_spans(sparql, changes)
+
+
+def may_have_remote_access(sparql: str) -> bool:
+    """Return whether a text has the word SERVICE or LOAD anywhere. This is much cheaper than `has_remote_access`."""
+    return contains_any(sparql, "SERVICE", "LOAD")
+
+
+def has_remote_access(sparql: str) -> bool:
+    """Return whether a text has a SERVICE clause or a LOAD operation, which is what needs an allowed host."""
+    try:
+        return restrict_remote_access(sparql, SparqlConfig(service_hosts=(), load_hosts=())) != sparql
+    except UnsupportedOperation:
+        return True
 
 
 def _check_service_host(target: Token | None, hosts: Iterable[str]) -> None:

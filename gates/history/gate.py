@@ -21,6 +21,7 @@ from triplewire.broker.history.points import Period, format_time
 from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.broker.wire.serializers import convert_tsv_results
+from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import (
@@ -83,6 +84,7 @@ class HistoryGate:
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
         if (sparql := parameters.get_single("keys")) is not None:
+            await refuse_anonymous_remote_access(sparql, request.client_access)
             keys_tsv = await evaluate_keys_query(self._get_scheduler(), sparql, request.client_access.rights)
         return await self._run_on_thread(partial(_read_rows, history, selection, keys_tsv, format_))
 

@@ -30,6 +30,7 @@ from .asgi import GRANTED_AUTHORITY_SCOPE_KEY
 from .request import HttpRequest
 
 SECURE_URL_PATH_PREFIX = "/secure"
+_JENA_USER_AGENTS = ("ApacheJena", "Java-http-client")  # only some of its requests have its own name
 
 # Takes the client's address. Returns None if the request needs `HttpLogins.authenticate`.
 CachedAccessLookup: TypeAlias = Callable[[str | None], Access | None]
@@ -109,8 +110,10 @@ class HttpLogins:
         challenge = BEARER_CHALLENGE
         admits_password = self._passwords is not None and Caller.WITH_PASSWORD in admitted
         if admits_password and not _is_from_browser(request.parsed_head.headers):
-            # One line that starts with Basic. Of several lines, Jena picks Bearer even if it has only a password.
-            challenge = f"{BASIC_CHALLENGE}, {BEARER_CHALLENGE}"
+            challenge = BASIC_CHALLENGE
+            # Jena sends no password if Bearer is offered too, in whichever order and on however many lines.
+            if not (request.header("user-agent") or "").startswith(_JENA_USER_AGENTS):
+                challenge += f", {BEARER_CHALLENGE}"
         return Unauthorized(error.description, code=error.code, www_authenticate_challenge=challenge)
 
     async def _authenticate_password(

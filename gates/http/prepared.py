@@ -111,7 +111,7 @@ class AuthorizingFastPathHandler:
         access = self._find_access(address)
         if access is None or not self._required_token_scopes <= access.scopes:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
-        # The general path turns the refusal of an anonymous update into a challenge.
+        # The general path has further checks for an anonymous update, and turns its refusal into a challenge.
         if access.client_id and not self._is_sparql_query and access.is_anonymous:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         try:

@@ -38,6 +38,7 @@ from triplewire.broker.wire.media import (
     negotiate_response_format,
 )
 from triplewire.broker.wire.results import encode_rows
+from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, ClientDisconnected, HttpRequest
@@ -150,6 +151,7 @@ class QueryGate:
         """
         request.client_access.require_scope(Scope.QUERY)
         with request.reserve_client_quota("queries"):
+            await refuse_anonymous_remote_access(query.sparql, request.client_access)
             await self._evaluate_and_send(request, response, query, convert_tsv, build_headers)
 
     async def _evaluate_and_send(

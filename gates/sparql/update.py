@@ -28,6 +28,7 @@ from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_BYTES, decode_bundle, encode_outcomes
 from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES
 from triplewire.broker.wire.results import encode_changed_quad_counts, encode_quad_delta
+from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.error_replies import log_and_build_error_reply
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation, PendingHttpResponse
@@ -194,6 +195,8 @@ class UpdateGate:
         self, write: Update | NamedCall, key: RequestIdempotencyKey | None, request: HttpRequest
     ) -> UnencodedHttpReply:
         update = self._authorize(write, request.client_access)
+        if isinstance(write, Update):
+            await refuse_anonymous_remote_access(write.sparql, request.client_access)
         options = self._read_response_options(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:

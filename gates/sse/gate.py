@@ -32,6 +32,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.broker.wire.subscribe import BrokerMessage, json_to_utf8
+from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.asgi import choose_authority
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -86,6 +87,7 @@ class ServerSentEventsGate:
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
         with request.reserve_client_quota("subscriptions"):
+            await refuse_anonymous_remote_access(query.sparql, request.client_access)
             await self._run_subscription(query, request, response)
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:

@@ -44,6 +44,7 @@ from triplewire.broker.wire.subscribe import (
     UnsubscribeMessage,
     decode_client_message,
 )
+from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 from triplewire.gates.subscribers.leases import create_send_queue
 
@@ -210,6 +211,7 @@ class WebSocketSession:
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         query = request.query
+        await refuse_anonymous_remote_access(query.sparql, access)
         if access.rights.readable_graphs is not None:
             query = replace(query, readable_graphs=access.rights.readable_graphs)
         if request.wants_order:

@@ -4,6 +4,7 @@ The first property compares two brokers ("worlds"). They agree in the graphs tha
 the others, which also receive different updates. Every response and notification must be the same in both.
 
 The client also runs named updates. Their texts copy nothing out of a fixed graph, which would be the operator's choice.
+It can also be an anonymous caller, whose rights come from a permissions file in which every client may do everything.
 """
 
 from __future__ import annotations
@@ -11,10 +12,12 @@ from __future__ import annotations
 import json
 import os
 import re
+import tempfile
 from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
+from pathlib import Path
 
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
@@ -47,6 +50,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Access, Rights, Scope, graph_name_for_rights
+from triplewire.broker.security.permissions import Permissions
 from triplewire.gates.named_updates.definition import NamedUpdate
 from triplewire.gates.named_updates.registry import NamedUpdates
 from triplewire.spu.analysis.analysis import analyze_query
@@ -245,17 +249,41 @@ def _visible_to_client(outcome, may):
     return None, reply, messages
 
 
+@cache
+def _load_anonymous_rights(written):
+    """Return the rights that a broker gives to anonymous callers if `written` is in their section."""
+
+    def format_graphs(graphs):
+        return json.dumps(["*"] if graphs is None else [name or "default" for name in graphs])
+
+    text = f"""
+        default = {{ scopes = ["query", "update", "subscribe"], read = ["*"], write = ["*"] }}
+        groups.anonymous = {{ read = ["*"] }}
+        clients.anonymous = {{ read = ["*"] }}
+        [anonymous]
+        scopes = ["query", "update", "subscribe"]
+        read = {format_graphs(written.readable_graphs)}
+        append = {format_graphs(written.appendable_graphs)}
+        write = {format_graphs(written.writable_graphs)}
+    """
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "permissions.toml")
+        path.write_text(text, encoding="utf-8")
+        return Permissions(path).anonymous_scopes_and_rights[1]
+
+
 @RELAXED
 @given(
-    rights,
+    st.one_of(rights.map(lambda may: (may, may)), rights.map(lambda may: (may, _load_anonymous_rights(may)))),
     st.booleans(),
     st.lists(data_blocks(blanks=False), max_size=4),
     st.lists(st.tuples(elsewhere, st.integers(0, 2)), min_size=1, max_size=4),
     st.lists(actions(), min_size=4, max_size=12),
 )
-def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(may, union, common, secret, steps):
+def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(caller, union, common, secret, steps):
+    written_rights, may = caller
     one, other = World(union), World(union)
-    hidden = [name for name in NAMES if not may.may_read(name)]
+    hidden = [name for name in NAMES if not written_rights.may_read(name)]
     for text in common:
         for world in (one, other):
             world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))

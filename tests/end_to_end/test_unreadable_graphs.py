@@ -1,7 +1,8 @@
 """An unreadable graph affects no response about streams, histories or derived graphs.
 
 Two real brokers get the same requests from a client that may write every graph, but read only one. At one of them,
-another client also changes a hidden graph. `tests/broker/test_rights_properties.py` does the same for the core.
+another client also changes a hidden graph. An anonymous caller may read the same graph as the first client.
+`tests/broker/test_rights_properties.py` does the same for the core.
 """
 
 from __future__ import annotations
@@ -25,6 +26,10 @@ CLIENT = """
 scopes = ["query", "update", "subscribe"]
 read = ["urn:mine"]
 write = ["*"]
+
+[anonymous]
+scopes = ["query", "subscribe"]
+read = ["urn:mine"]
 """
 GRAPHS_BY_NAME = {"mine": "<urn:mine>", "hidden": "<urn:hidden>", "any": "?g"}
 DERIVED_GRAPHS = [f"urn:triplewire:{kind}:urn:{name}" for kind in ("inferred", "report") for name in ("mine", "hidden")]
@@ -88,6 +93,17 @@ def observe(secured):
     return views
 
 
+def observe_anonymously(secured):
+    """Return what a caller without a login can read of all graphs and histories."""
+    query = "SELECT ?g ?p (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } } GROUP BY ?g ?p"
+    paths = ["/history", *(f"/history/{name}?format=csv" for name in GRAPHS_BY_NAME), "/streams", "/health"]
+    paths += (f"/rdf-graph-store?graph={graph}" for graph in DERIVED_GRAPHS if "hidden" in graph)
+    with httpx.Client(base_url=secured.running.http) as http:
+        views = {path: summarize(http.get(path)) for path in paths}
+        views["graphs"] = summarize(http.post("/query", data={"query": query}, headers={"Accept": "text/csv"}))
+    return views
+
+
 def draw_data_update(draw, graph):
     verb = draw.choice(["INSERT", "INSERT", "DELETE"])
     return f"{PREFIX}{verb} DATA {{ GRAPH <{graph}> {{ {' . '.join(draw.sample(TRIPLES, 3))} }} }}"
@@ -113,6 +129,9 @@ def test_client_cannot_distinguish_brokers_that_differ_in_an_unreadable_graph(tm
                 other.http.put("/rdf-graph-store", **put)
             )
             wait_until(lambda: observe(one) == observe(other))  # streams and histories follow a moment later
+            wait_until(lambda: observe_anonymously(one) == observe_anonymously(other))
+        public_views = observe_anonymously(one)
+        assert public_views["graphs"][0] == public_views["/history/mine?format=csv"][0] == httpx.codes.OK
         views = observe(one)
         assert views["streams"] == ["events", "mine", "mine-copy"]
         assert all(views["stream mine"])

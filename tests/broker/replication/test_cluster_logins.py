@@ -2,8 +2,9 @@
 
 import secrets
 
+import httpx
 import pytest
-from support.cluster_clients import PERMISSIONS
+from support.cluster_clients import PERMISSIONS, log_in, register
 from support.waiting import wait_until
 
 from triplewire.clients import connect
@@ -41,3 +42,29 @@ def test_program_and_commands_outlive_the_broker_at_which_they_registered(sharin
         wait_until(lambda: len(live.rows) == 3)
 
     assert run(["reload", "--url", second.http, "--identity", "operator"]) == 0
+
+
+def test_replica_accepts_a_secret_until_another_broker_replaces_or_revokes_it(sharing, tmp_path):
+    (tmp_path / "permissions.toml").write_text(f'{PERMISSIONS}[anonymous]\nscopes = ["query"]\n')
+    (tmp_path / "cluster.key").write_text(secrets.token_hex(32))
+    sharing.configure(
+        "security.enabled=true",
+        "security.reregistration=true",
+        f"security.permissions={tmp_path}/permissions.toml",
+        f"security.cluster_key={tmp_path}/cluster.key",
+    )
+    writer, replica = sharing.start(), sharing.start()
+
+    def write(credentials):
+        update = {"update": "INSERT DATA { GRAPH <urn:own> { <urn:s> <urn:p> 1 } }"}
+        return httpx.post(f"{replica.http}/update", data=update, auth=credentials, timeout=60).status_code
+
+    old_sensor = register(writer, "sensor")
+    assert (write(None), write(old_sensor)) == (401, 200)
+    assert httpx.get(f"{replica.http}/query?query=ASK{{}}").status_code == 200
+    sensor = register(writer, "sensor")
+    wait_until(lambda: write(old_sensor) == 401)
+    assert write(sensor) == 200
+    operator = log_in(writer, register(writer, "operator"))
+    httpx.delete(f"{writer.http}/oauth/clients/sensor", headers=operator, timeout=60).raise_for_status()
+    wait_until(lambda: write(sensor) == 401)

@@ -25,7 +25,7 @@ run({
     const quads = await (await engine.queryQuads(sparql, { sources })).toArray();
     return quads.map((quad) => [term(quad.subject), term(quad.predicate), term(quad.object)]);
   },
-  update: async ({ sparql, endpoint }) => {
-    await engine.queryVoid(sparql, { sources: [endpoint], destination: endpoint });
+  update: async ({ sparql, endpoint, httpAuth }) => {
+    await engine.queryVoid(sparql, { sources: [endpoint], destination: endpoint, httpAuth });
   },
 });

@@ -48,15 +48,19 @@ FOREIGN_REQUESTS = {
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("logins")
     settings = (
+        f"store.data={folder / 'data'}",
         f"http.allowed_origins=*,{LISTED_ORIGIN}",
         "http.trusted_proxies=127.0.0.1",
         "security.reregistration=true",
         "security.attempts_per_minute=20",
         "limits.client_subscriptions=3",
+        *("sparql.service_hosts=127.0.0.1", "sparql.load_hosts=127.0.0.1"),
+        *("history.h.query=SELECT * { GRAPH <urn:public> { ?s ?p ?o } }", "history.h.key=s", "history.h.value=o"),
         "sparql.prefixes.merger=urn:merger:",
     )
-    with SecuredBroker(tmp_path_factory.mktemp("logins"), *settings, permissions=ALL_PERMISSIONS) as broker:
+    with SecuredBroker(folder, *settings, permissions=ALL_PERMISSIONS) as broker:
         data = "<urn:s> <urn:p> 'default' GRAPH <urn:public> { <urn:s> <urn:p> 'public' }"
         broker.update(f"INSERT DATA {{ {data} }} ; {INSERT}").raise_for_status()
         yield broker
@@ -111,6 +115,12 @@ def test_write_is_challenged_and_then_accepted_with_a_password(secured, method, 
     assert refusal.headers.get_list("www-authenticate")[0].startswith("Basic realm=")
     assert secured.http.request(method, path, auth=password(secured), **options).is_success
     assert secured.http.request(method, path, auth=password(secured, "reader"), **options).status_code == 403
+
+
+@pytest.mark.parametrize(("user_agent", "offers_bearer"), [("curl/8.14", True), ("ApacheJena/5.6.0", False)])
+def test_challenge_also_offers_bearer_except_to_jena(secured, user_agent, offers_bearer):
+    challenge = secured.http.post("/update", headers={"User-Agent": user_agent}).headers["www-authenticate"]
+    assert ("Bearer" in challenge) is offers_bearer
 
 
 def test_password_and_token_identify_the_same_client(secured):
@@ -286,6 +296,24 @@ def test_anonymous_write_beyond_its_rights_is_challenged(secured, reload_with):
         assert send_repeatedly(connection, None, "DELETE DATA { GRAPH <urn:guests> { <a> <b> 1 } }") == {200}
         assert send_repeatedly(connection, None, "DELETE DATA { GRAPH <urn:hidden> { <a> <b> 1 } }") == {401}
     assert select(secured) == 401
+
+
+@pytest.mark.parametrize("padding", ["", " " * 5000])
+def test_anonymous_caller_cannot_reach_the_allowed_hosts(secured, reload_with, padding):
+    reload_with(PERMISSIONS + ANONYMOUS.replace('"query"', '"query", "update"') + 'write = ["*"]').raise_for_status()
+    own_url = secured.running.http
+    query = f"SELECT ?s {{ SERVICE <{own_url}/query> {{ ?s ?p ?o }} }}{padding}"
+    direct_post = {"content": query, "headers": {"Content-Type": "application/sparql-query"}}
+    assert {secured.http.post("/query", **direct_post).status_code for _ in range(3)} == {401}
+    assert secured.http.post("/sparql", data={"query": query}).status_code == 401
+    assert secured.http.get("/history/h", params={"keys": query}).status_code == 401
+    with secured.subscriber() as subscriber, EventStream(secured.http, query) as events:
+        assert subscriber.exchange({"subscribe": {"sparql": query}})["status_code"] == 401
+        assert events.response.status_code == 401
+    with RawHttpConnection(own_url) as connection:
+        for update in f"LOAD SILENT <{own_url}/health>", f"INSERT {{ ?s ?s ?s }} WHERE {{ {query} }}":
+            assert send_repeatedly(connection, None, update + padding) == {401}
+    assert secured.http.post("/query", data={"query": f"ASK {{ ?service <urn:load> 'SERVICE' }}{padding}"}).is_success
 
 
 def test_stream_port_needs_a_login(secured):
