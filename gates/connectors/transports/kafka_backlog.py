@@ -8,7 +8,7 @@ waiting since that time. Afterwards, no further record can have been waiting for
 from __future__ import annotations
 
 import math
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 
 from triplewire.gates.connectors.message import Backlog
 
@@ -17,9 +17,9 @@ class KafkaBacklogTracker:
     """A comparison of a consumer's positions with the end offsets of its partitions. Times are monotonic."""
 
     def __init__(self) -> None:
-        self._positions: dict[Hashable, int] = {}
-        self._end_offsets: dict[Hashable, int] = {}
-        self._mark: tuple[float, dict[Hashable, int]] | None = None
+        self._positions: dict[int, int] = {}
+        self._end_offsets: dict[int, int] = {}
+        self._mark: tuple[float, dict[int, int]] | None = None
         self._caught_up_at = -math.inf
 
     @property
@@ -31,16 +31,14 @@ class KafkaBacklogTracker:
         """Return since when a record has been waiting that is received at `now`, and whose timestamp is `age_s` old."""
         return max(now - max(age_s, 0.0), self._caught_up_at)
 
-    def record_fetch(self, positions: Mapping[Hashable, int], end_offsets: Mapping[Hashable, int]) -> None:
+    def record_fetch(self, positions: Mapping[int, int], end_offsets: Mapping[int, int]) -> None:
         """Record the next offsets to receive in some partitions, and their end offsets, which may be outdated."""
         self._positions.update(positions)
         for partition, offset in end_offsets.items():
             self._end_offsets[partition] = max(offset, self._end_offsets.get(partition, 0))
         self._remove_passed_mark()
 
-    def record_survey(
-        self, positions: Mapping[Hashable, int], end_offsets: Mapping[Hashable, int], surveyed_at: float
-    ) -> None:
+    def record_survey(self, positions: Mapping[int, int], end_offsets: Mapping[int, int], surveyed_at: float) -> None:
         """Record the current positions in all partitions, and the end offsets that they had at `surveyed_at`."""
         self._positions = dict(positions)
         self._end_offsets = dict(end_offsets)
@@ -55,5 +53,5 @@ class KafkaBacklogTracker:
             self._caught_up_at = self._mark[0]
             self._mark = None
 
-    def _count_records_before(self, offsets: Mapping[Hashable, int]) -> int:
+    def _count_records_before(self, offsets: Mapping[int, int]) -> int:
         return sum(max(0, offset - self._positions.get(partition, offset)) for partition, offset in offsets.items())
