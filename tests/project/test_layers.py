@@ -62,7 +62,12 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     # Checks an update before any message arrives, and passes terms to prepared updates
     "gates.connectors.conversion": ("broker.update", "gates.connectors.message", "jsap"),
-    "gates.connectors.inputs": ("broker.engine.series", "broker.update.combined", "gates"),
+    "gates.connectors.inputs": (
+        "broker.engine.series",
+        "broker.update.combined",
+        "broker.update.late_readings",
+        "gates",
+    ),
     "gates.named_updates": ("broker.security", "broker.update", "gates.connectors.conversion", "jsap"),
     "gates.history": ("broker.engine", "broker.history", "gates"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
@@ -72,6 +77,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
         "broker.journal",
         "broker.security",
         "broker.update.combined",
+        "broker.update.late_readings",
         "broker.update.reading_order",
         "broker.store",
         "clients",
