@@ -154,6 +154,15 @@ async def test_first_start_after_an_upgrade_continues_from_the_saved_clock(serve
     assert list_pages(pager) == ["silent: dying"]
 
 
+async def test_running_broker_saves_the_time_of_a_page_for_the_case_of_a_kill(serve, feed, pager, tmp_path):
+    sections = build_settings(feed.url, pager)
+    sections["inputs"]["sensors"] |= {"each": "$body"}
+    feed.document = json.dumps(build_readings(299.8, ["dead"])).encode()
+    silent_at_s = time.time() + 0.2
+    async with serve(sections):
+        await until(lambda: json.loads((tmp_path / "data" / "clock.json").read_text())["reached_s"] > silent_at_s)
+
+
 def check_kill(pager, send_readings, kill, restart):
     """Kill a broker just after it has reported a dead sensor, and keep it away for longer than the silence of 10 s."""
     send_readings(build_readings(7, ["dead"]) + build_readings(0, [*SENSORS, "dying"]))

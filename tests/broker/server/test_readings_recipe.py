@@ -224,6 +224,20 @@ def test_follower_records_late_readings_and_its_own_input_gets_outcomes(site, fo
         assert fetch_values(broker) == [("a", 5)]
 
 
+def test_follower_reports_a_device_whose_clock_was_set_back(site, follow):
+    follower = follow(site(), inputs={"post": POSTS})
+    post(follower, [build_reading(9)])
+    started_at = time.monotonic()
+
+    def is_reported():
+        at = datetime(2016, 1, 1, tzinfo=UTC) + timedelta(seconds=time.monotonic() - started_at)
+        post(follower, [build_reading(0) | {"at": at.isoformat()}])
+        time.sleep(1)
+        return "/a>" in follower.health()["problems"].get("inputs", {}).get("reason", "")
+
+    wait_until(is_reported, 120)
+
+
 def test_displaced_readings_get_inference_and_validation(site, tmp_path):
     shapes = tmp_path / "shapes.ttl"
     shapes.write_text("""@prefix sh: <http://www.w3.org/ns/shacl#> .
