@@ -122,7 +122,7 @@ class ProxiedBroker:
                 '/`)", service: broker', '`)", service: broker'
             )
             text = text.replace(", service:", ", middlewares: [below], service:")
-            middlewares = f"  middlewares: {{below: {{stripPrefix: {{prefixes: [{self.below}]}}}}}}\n  services:"
+            middlewares = f"    below: {{stripPrefix: {{prefixes: [{self.below}]}}}}\n  services:"
             text = text.replace("  services:", middlewares)
         elif self.below:
             (row,) = [line for line in page.splitlines() if line.lower().startswith(f"| {name} |")]
