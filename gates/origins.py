@@ -102,6 +102,13 @@ class OriginPolicy:
         return page == target or (is_same_machine and page.port in self.web_interface_ports)
 
 
+def is_from_browser(headers: Mapping[str, str]) -> bool:
+    """Return whether a web browser has sent a request with these headers."""
+    # Without TLS, a browser's GET may have neither of the first two headers. Every browser's name mentions Gecko,
+    # whereas tools such as PowerShell only borrow the word Mozilla.
+    return "sec-fetch-site" in headers or "origin" in headers or "Gecko" in headers.get("user-agent", "")
+
+
 def create_origin_policy(config: Config) -> OriginPolicy | None:
     """Create the policy that the settings specify, or return None if every origin is allowed."""
     entries = config.http.allowed_origins

@@ -8,6 +8,9 @@ they are paid off.
 Evicting an account without open resources grants at most one extra burst, so the least recently used of these
 accounts are evicted. Accounts with open resources are never evicted; other limits bound their number.
 
+Anonymous callers count as one client for each address. Together they may hold only half of the broker's sockets and
+subscriptions, so that the other half stays free for clients with a login.
+
 Use this module only on the event loop. It never blocks and has no locks.
 """
 
@@ -21,6 +24,7 @@ from typing import Literal, NamedTuple, Self, TypeAlias
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.security.anonymous import is_anonymous_client_id
 from triplewire.broker.security.sites import rate_limit_key
 
 QuotaResource: TypeAlias = Literal["queries", "subscriptions", "sockets"]
@@ -49,6 +53,10 @@ class Quotas:
         self._client_accounts = clients if clients.has_limits else None
         self._ip_address_accounts = addresses if addresses.has_limits else None
         self.has_ip_address_limits = addresses.has_limits
+        self._free_anonymous_resources = {
+            "sockets": math.ceil(limits.sockets / 2),
+            "subscriptions": math.ceil(limits.subscriptions / 2),
+        }
 
     def count_request(self, client: str, address: str | None) -> None:
         """Count one HTTP request or WebSocket message against the rate limits of its client and IP address.
@@ -78,6 +86,10 @@ class Quotas:
         accounts = self._find_client_and_address_accounts(client, address)
         for table, account in accounts:
             table.check_can_acquire(account, resource)
+        if resource in self._free_anonymous_resources and is_anonymous_client_id(client):
+            if not self._free_anonymous_resources[resource]:
+                raise TooManyRequests(f"callers without a login already hold half of limits.{resource}")
+            self._free_anonymous_resources[resource] -= 1
         for table, account in accounts:
             table.acquire_resource(account, resource)
 
@@ -85,6 +97,8 @@ class Quotas:
         """Stop counting `count` queries, subscriptions or sockets against the quotas of a client and address."""
         for table, account in self._find_client_and_address_accounts(client, address):
             table.release_resource(account, resource, count)
+        if resource in self._free_anonymous_resources and is_anonymous_client_id(client):
+            self._free_anonymous_resources[resource] += count
 
     def hold_resource(self, resource: QuotaResource, client: str, address: str | None) -> QuotaReservation:
         """Return a context manager that counts one query, subscription or socket against the quotas while open."""

@@ -67,7 +67,7 @@ class PasswordCheckGate:
         elif request.method == "POST":
             login = await self._passwords.checker.check_password(*_parse_check(await request.read_text()))
             document = {}
-            if login is not None:
+            if login is not None and login.issuer == self._passwords.issuer:  # not one of a follower's own clients
                 document = {"client_id": login.client_id, "scope": " ".join(scope.value for scope in login.scopes)}
         else:
             raise MethodNotAllowed(f"{request.method} is not allowed for this path", allowed_methods=METHODS)
@@ -90,6 +90,7 @@ class LeaderPasswordChecker:
 
     def __init__(self, config: Config) -> None:
         self._url = f"{config.follow.url.rstrip('/')}{config.paths.journal}{SUBPATH}"
+        self._issuer = config.security.provider
         auth = create_leader_auth(config.follow, config.paths)
         self._http = create_leader_client(config.follow, httpx.Timeout(_LEADER_TIMEOUT_S), auth)
         # Strangers must not use up the follower's quotas at the leader, so the follower limits them too.
@@ -157,7 +158,7 @@ class LeaderPasswordChecker:
         document = response.raise_for_status().json()
         if "client_id" not in document:
             return None
-        return PasswordLogin(document["client_id"], parse_scopes(document["scope"]))
+        return PasswordLogin(self._issuer, document["client_id"], parse_scopes(document["scope"]))
 
     async def watch_changes(self, on_change: Callable[[], None]) -> None:
         """Call `on_change` whenever earlier checks may be outdated, until the task is canceled."""

@@ -13,7 +13,9 @@ from triplewire.broker.rights import Access, Scope
 from .sites import rate_limit_key
 
 BEARER_CHALLENGE = 'Bearer realm="triplewire"'
-_CLIENT_ID_PREFIX = "anonymous\N{NO-BREAK SPACE}from\N{NO-BREAK SPACE}"  # no client can register such a name
+# No client can register a name with these spaces.
+ANONYMOUS_SENDER_ID = "anonymous\N{NO-BREAK SPACE}callers"  # owns the idempotency keys of all of them
+_CLIENT_ID_PREFIX = "anonymous\N{NO-BREAK SPACE}from\N{NO-BREAK SPACE}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +36,11 @@ class AnonymousAccess(Access):
 def format_anonymous_client_id(address: str | None) -> str:
     """Return the client ID of the anonymous callers at an IP address."""
     return _CLIENT_ID_PREFIX + (rate_limit_key(address) if address else "anywhere")
+
+
+def is_anonymous_client_id(client_id: str) -> bool:
+    """Return whether `format_anonymous_client_id` has made a client ID."""
+    return client_id.startswith(_CLIENT_ID_PREFIX)
 
 
 def login_required_error(reason: str) -> Unauthorized:

@@ -27,8 +27,9 @@ Credentials: TypeAlias = list[tuple[str, str]]
 
 
 class PasswordLogin(NamedTuple):
-    """A client that has presented its secret, with the scopes that a new token of that client would name."""
+    """A client that has presented its secret, with the issuer and the scopes that its new token would name."""
 
+    issuer: str
     client_id: str
     scopes: frozenset[Scope]
 
@@ -49,7 +50,7 @@ class PasswordAuthority:
 
     Args:
         checker: Checks the secrets.
-        issuer: The issuer of the same clients' tokens.
+        issuer: The issuer of the clients that this broker vouches for to its followers.
         compute_access: Applies the permissions to the claims of a token.
         config: The size of the cache, and the lifetime of its entries, which are those for tokens.
         clock: The clock for that lifetime, in seconds.
@@ -68,7 +69,7 @@ class PasswordAuthority:
     ) -> None:
         self.checker = checker
         self.version = secrets.token_hex(8)
-        self._issuer = issuer
+        self.issuer = issuer
         self._compute_access = compute_access
         self._cache_size = config.token_cache_size
         self._lifetime_s = config.token_s
@@ -98,7 +99,7 @@ class PasswordAuthority:
             return None
         now = time.time()
         claims = TokenClaims(
-            self._issuer, login.client_id, login.scopes, jti="", issued_at=now, expires_at=now + self._lifetime_s
+            login.issuer, login.client_id, login.scopes, jti="", issued_at=now, expires_at=now + self._lifetime_s
         )
         access = self._compute_access(claims)
         if version == self.version:

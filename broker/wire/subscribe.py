@@ -267,9 +267,10 @@ def _decode_graph_iris(body: dict[str, Any], field_name: str, alias: str | None)
 def _find_bearer_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
     authorization = body.get("authorization") or document.get("authorization")
     if not isinstance(authorization, str):
-        return "invalid" if authorization else None  # a malformed login must not count as none
-    scheme, _, token = authorization.partition(" ")
-    return token.strip() if scheme.lower() == "bearer" and token else authorization
+        # An empty or malformed login has no token, but unlike a missing one it does not make the caller anonymous.
+        return None if authorization is None and body.get("authorization") is None else ""
+    scheme, space, token = authorization.partition(" ")
+    return token.strip() if scheme.lower() == "bearer" and space else authorization
 
 
 def encode_broker_message(message: BrokerMessage) -> str:

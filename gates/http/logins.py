@@ -14,7 +14,7 @@ broker's own origin or a listed one. Forms, images, frames and links of other si
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from enum import Flag, auto
 from typing import TypeAlias
 
@@ -24,7 +24,7 @@ from triplewire.broker.security.anonymous import BEARER_CHALLENGE, login_require
 from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.security.passwords import PasswordAuthority
 from triplewire.gates.basic_auth import BASIC_CHALLENGE, invalid_client_error, is_basic_auth, parse_basic_credentials
-from triplewire.gates.origins import OriginPolicy
+from triplewire.gates.origins import OriginPolicy, is_from_browser
 
 from .asgi import GRANTED_AUTHORITY_SCOPE_KEY
 from .request import HttpRequest
@@ -109,7 +109,7 @@ class HttpLogins:
             return error
         challenge = BEARER_CHALLENGE
         admits_password = self._passwords is not None and Caller.WITH_PASSWORD in admitted
-        if admits_password and not _is_from_browser(request.parsed_head.headers):
+        if admits_password and not is_from_browser(request.parsed_head.headers):
             challenge = BASIC_CHALLENGE
             # Jena sends no password if Bearer is offered too, in whichever order and on however many lines.
             if not (request.header("user-agent") or "").startswith(_JENA_USER_AGENTS):
@@ -137,7 +137,7 @@ class HttpLogins:
                 www_authenticate_challenge=BEARER_CHALLENGE,
             )
         headers = request.parsed_head.headers
-        if _is_from_browser(headers) and not self._cookie_policy.is_from_own_or_listed_page(headers):
+        if is_from_browser(headers) and not self._cookie_policy.is_from_own_or_listed_page(headers):
             raise Forbidden(
                 "a browser may send a name and secret only from a page whose exact origin is in http.allowed_origins",
                 code="origin_not_allowed",
@@ -147,9 +147,3 @@ class HttpLogins:
 def _may_be_anonymous(request: HttpRequest, admitted: Caller) -> bool:
     # A tool that logs in only after a challenge needs a URL at which it gets one for a query too.
     return Caller.ANONYMOUS in admitted and not request.path.startswith(f"{SECURE_URL_PATH_PREFIX}/")
-
-
-def _is_from_browser(headers: Mapping[str, str]) -> bool:
-    # Without TLS, a browser's GET may have neither of the first two headers. Every browser's name mentions Gecko,
-    # whereas tools such as PowerShell only borrow the word Mozilla.
-    return "sec-fetch-site" in headers or "origin" in headers or "Gecko" in headers.get("user-agent", "")

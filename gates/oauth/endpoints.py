@@ -9,7 +9,7 @@ from typing import Any
 
 from fastapi import Request, Response
 
-from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorized
+from triplewire.broker.errors import Forbidden, MalformedRequest, RequestError, Unauthorized
 from triplewire.broker.rights import Scope, hash_token
 from triplewire.broker.wire.address_proof import ADDRESS_KEY_HEADER
 from triplewire.broker.wire.media import bare_media_type
@@ -98,7 +98,7 @@ class OAuthEndpoints:
         return self._add_address_key(build_token_response(await self._server.issue_token(login, requested_scopes), 200))
 
     async def _issue_token_for_sepa_client(self, request: Request) -> Response:
-        candidates = parse_basic_credentials(request.headers.get("authorization"))
+        candidates = _read_basic_credentials(request)
         login = await self._server.authenticate(candidates, get_client_address(request))
         if login is None:
             raise RequestError("the client is not registered, or its secret is wrong", code="unauthorized_client")
@@ -139,9 +139,17 @@ class OAuthEndpoints:
         return login
 
 
+def _read_basic_credentials(request: Request) -> list[tuple[str, str]]:
+    # In these modes a page cannot set the header, so the browser has added a stored password. In the mode "cors",
+    # a page that uses a stored password cannot read the response.
+    if request.headers.get("sec-fetch-mode") in {"navigate", "no-cors"}:
+        raise Forbidden("a form or an embedded resource cannot log in with a password", code="origin_not_allowed")
+    return parse_basic_credentials(request.headers.get("authorization"))
+
+
 def _parse_rfc6749_basic_credentials(request: Request) -> list[tuple[str, str]]:
     try:
-        return parse_basic_credentials(request.headers.get("authorization"))
+        return _read_basic_credentials(request)
     except Unauthorized as error:
         # RFC 6749 has one error code where SEPA has three.
         raise Unauthorized(

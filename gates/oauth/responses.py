@@ -13,9 +13,12 @@ from starlette.requests import ClientDisconnect
 
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.model import Failure
+from triplewire.broker.security.anonymous import BEARER_CHALLENGE
 from triplewire.broker.security.tokens import TokenGrantResult
 from triplewire.broker.wire.subscribe import encode_failure
+from triplewire.gates.basic_auth import BASIC_CHALLENGE
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, build_error_headers
+from triplewire.gates.origins import is_from_browser
 
 log = logging.getLogger("triplewire.gates.oauth")
 
@@ -73,7 +76,10 @@ def log_and_build_error_response(log: logging.Logger, request: Request, error: B
             error.code,
             error.description,
         )
-    return build_error_response(error)
+    response = build_error_response(error)
+    if response.headers.get("www-authenticate") == BASIC_CHALLENGE and is_from_browser(request.headers):
+        response.headers["www-authenticate"] = BEARER_CHALLENGE  # the browser would ask for a password, and store it
+    return response
 
 
 def with_error_responses(

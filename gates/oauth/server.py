@@ -266,7 +266,13 @@ class AuthorizationServer:
         login = await self.authenticate(credentials, address)
         if login is None:
             return None
-        return PasswordLogin(login.client_id, self.components.registration_policy.allowed_scopes(login.client_id))
+        scopes = self.components.registration_policy.allowed_scopes(login.client_id)
+        return PasswordLogin(self.components.issuer, login.client_id, scopes)
+
+    async def knows_client(self, credentials: Credentials) -> bool:
+        """Return whether the credentials name an active client of this server, whatever their secret."""
+        client, _, _ = await self._choose_known_client_credentials(credentials)
+        return client is not None
 
     def _recall_login(self, client: RegisteredClient | None, secret: str) -> AuthenticatedClient | None:
         """Return the client if `secret` is the one with which it has recently logged in."""

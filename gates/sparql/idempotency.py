@@ -17,6 +17,7 @@ from urllib.parse import quote, unquote
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import GraphStoreWrite, QuadCounts, Update, UpdateResult
 from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.anonymous import ANONYMOUS_SENDER_ID
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 
@@ -25,6 +26,7 @@ FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
 # In the response to a retry: the numbers of quads that the update added and removed, for a broker that forwards it.
 EARLIER_COUNTS_HEADER = "Triplewire-Earlier-Counts"
 MAX_KEY_CHARS = 255
+_MIN_ANONYMOUS_KEY_CHARS = 32  # a UUID without its hyphens
 # For keys that a broker on Kafka makes itself. With a fingerprint, even a request that changes nothing gets a journal
 # record, so its receipt reaches the other brokers, and is rolled back if Kafka does not confirm it.
 BROKER_REQUEST_FINGERPRINT = "0" * 32
@@ -52,8 +54,17 @@ class RequestIdempotencyKey(NamedTuple):
 
         Raises:
             Forbidden: A client other than an administrator claims to forward the request.
+            MalformedRequest: An anonymous caller's key is too short to be its own.
         """
         sender = access.client_id
+        if access.is_anonymous:
+            # An address can have several callers, and a caller's retry can come from another address.
+            sender = ANONYMOUS_SENDER_ID
+            if len(self.text) < _MIN_ANONYMOUS_KEY_CHARS:
+                raise MalformedRequest(
+                    f"without a login, the {KEY_HEADER} must have at least {_MIN_ANONYMOUS_KEY_CHARS} characters and "
+                    "contain a random UUID, because all such callers share their keys"
+                )
         if self.original_request_fingerprint is not None:
             access.require_scope(Scope.ADMIN)
             sender = self.original_client_id

@@ -86,7 +86,7 @@ class ServerSentEventsGate:
             raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
-        with request.reserve_client_quota("subscriptions"):
+        with request.reserve_client_quota("subscriptions"), _reserve_anonymous_socket(request):
             await refuse_anonymous_remote_access(query.sparql, request.client_access)
             await self._run_subscription(query, request, response)
 
@@ -198,6 +198,13 @@ class ServerSentEventsGate:
             await asyncio.sleep(self._heartbeat_interval_s)
             async with asyncio.timeout(self._limits.send_s), write_lock:
                 await response.send_chunk(b": still here\n\n")
+
+
+def _reserve_anonymous_socket(request: HttpRequest) -> contextlib.AbstractContextManager[object]:
+    """Count an anonymous caller's connection like a WebSocket. The port has already counted it for its address."""
+    if request.quotas is None or not request.client_access.is_anonymous:
+        return contextlib.nullcontext()
+    return request.quotas.hold_resource("sockets", request.client_access.client_id, None)
 
 
 def _parse_last_event_id(request: HttpRequest) -> SubscriptionResumePoint | None:

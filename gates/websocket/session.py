@@ -182,9 +182,10 @@ class WebSocketSession:
             self.send_queue.enable_steps()
             self._reports_lag |= request.wants_lag and self._barrier is not None
         access = await self._authenticate(request)
-        self.is_authenticated = True
+        self.is_authenticated |= not access.is_anonymous
         self.client_id = access.client_id
         self._quota_usage.count_message(access.client_id, size)
+        self.is_authenticated = True  # an anonymous caller may keep its connection only within the quotas
         access.require_scope(Scope.SUBSCRIBE)
         self._start_lag_reports()
         match request:
@@ -200,13 +201,12 @@ class WebSocketSession:
                     self._token_expiry_guard.renew_client_token(access, is_explicit=True)
 
     async def _authenticate(self, request: AuthorizedMessage) -> Access:
-        if request.authorization is None:
-            if self._handshake_token is not None:
-                return await self._handshake_token.authenticate()
-            if self._admits_anonymous and not isinstance(request, RenewTokenMessage):
-                access = self._authority.get_anonymous_access(self._address)
-                if access is not None and Scope.SUBSCRIBE in access.scopes:
-                    return access
+        if not request.authorization and self._handshake_token is not None:
+            return await self._handshake_token.authenticate()
+        if request.authorization is None and self._admits_anonymous and not isinstance(request, RenewTokenMessage):
+            access = self._authority.get_anonymous_access(self._address)
+            if access is not None and Scope.SUBSCRIBE in access.scopes:
+                return access
         return await authenticate(self._authority, request.authorization)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import threading
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
 import pytest
 from browser.actions import PANEL, select_tab, subscribe
 from browser.audit import audit_on_desktop_and_phone, save_screenshots
 from playwright.sync_api import expect
 from support.pages import open_page
+from support.running import RunningBroker
 from support.secured import PERMISSIONS, SecuredBroker
 
 pytestmark = pytest.mark.slow
@@ -118,25 +123,46 @@ def answer_challenges(page, credentials):
     return urls
 
 
-def test_browser_is_not_asked_for_a_password_and_a_stored_one_is_useless_to_other_sites(browser, broker, tmp_path):
-    """A token endpoint at the root is the one way in which the broker lets a browser store a password for all paths."""
-    with (
-        SecuredBroker(tmp_path, "paths.token=/token", permissions=PUBLIC_PERMISSIONS) as secured,
-        browser.new_page() as page,
-    ):
-        url = secured.running.http
+class PasswordProxy(BaseHTTPRequestHandler):
+    """A server that once had the broker's port, and had the browser store a password for it."""
+
+    def do_GET(self):
+        self.send_response(200 if "Authorization" in self.headers else 401)
+        self.send_header("WWW-Authenticate", 'Basic realm="proxy"')
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+
+def test_browser_is_never_asked_for_a_password(browser, secured):
+    with browser.new_page() as page:
         challenges = answer_challenges(page, ("all", secured.secret("all")))
+        page.goto(f"{secured.running.http}/health")
+        for path in "/update", "/secure/query", "/rdf-graph-store?graph=urn:staff", "/oauth/token":
+            assert page.evaluate(FETCH_STATUS, [path, "POST"]) == 401
+        assert not challenges
+
+
+def test_stored_password_is_useless_to_other_sites(browser, broker, tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+        credentials = "all", secured.secret("all")
+    with browser.new_page() as page, ExitStack() as stack:
+        challenges = answer_challenges(page, credentials)
+        with ThreadingHTTPServer(("127.0.0.1", 0), PasswordProxy) as proxy:
+            threading.Thread(target=proxy.serve_forever, daemon=True).start()
+            url = f"http://127.0.0.1:{proxy.server_port}"
+            page.goto(f"{url}/")
+            proxy.shutdown()
+        assert challenges == [f"{url}/"]
+        arguments = "--secure", "--http-port", str(proxy.server_port), f"--set=security.directory={tmp_path}/security"
+        target = RunningBroker.start(*arguments, "--set=log.level=INFO")
+        stack.callback(target.stop)
         page.goto(f"{url}/health")
-        for request in ["/update", "POST"], ["/secure/query", "GET"], ["/rdf-graph-store?graph=urn:staff", "GET"]:
-            assert page.evaluate(FETCH_STATUS, request) == 401
-        assert page.evaluate(FETCH_STATUS, ["/token", "POST"]) == 201
-        assert challenges == [f"{url}/token"]
-        assert page.evaluate(FETCH_STATUS, ["/secure/query?query=ASK{}", "GET"]) == 200  # the password is stored
+        assert page.evaluate(FETCH_STATUS, ["/query?query=ASK{}", "GET"]) == 200  # with the stored password
 
         page.goto(f"{broker.http}/health")
         assert page.evaluate(READ_WITH_CREDENTIALS, url) is False
         with page.expect_navigation() as navigation:
             page.evaluate(SUBMIT_FORM, url)
         assert navigation.value.status == 403
-        assert secured.running.log.count("403 origin_not_allowed") >= 4
+        assert target.log.count("403 origin_not_allowed") >= 4
         assert page.evaluate("async () => (await (await fetch('/query?query=ASK{?s ?p ?o}')).json()).boolean") is False

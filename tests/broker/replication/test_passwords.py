@@ -13,12 +13,13 @@ from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-ANONYMOUS = '[anonymous]\nscopes = ["query"]\nread = ["urn:own"]\n'
+ANONYMOUS = '[anonymous]\nscopes = ["query"]\nread = ["urn:own"]\n[default]\nscopes = ["query"]\n'
 
 
 @pytest.fixture
-def brokers(tmp_path):
-    """A leader, and a follower that accepts its clients."""
+def brokers(tmp_path, request):
+    """A leader, and a follower that accepts its clients. The parameter gives the follower clients of its own too."""
+    own_clients = f"--set=security.directory={tmp_path}/follower", "--set=security.registration=open"
     (tmp_path / "permissions.toml").write_text(PERMISSIONS + ANONYMOUS)
     port = free_port()
     url = f"http://127.0.0.1:{port}"
@@ -40,6 +41,7 @@ def brokers(tmp_path):
             *common,
             *(f"--follow={url}", f"--set=security.provider={url}", "--set=follow.identity=peer"),
             f"--set=follow.credentials={tmp_path}/credentials.json",
+            *(own_clients if getattr(request, "param", False) else ()),
             memory=False,
         )
         stack.callback(follower.stop)
@@ -96,6 +98,15 @@ def test_wrong_secrets_at_a_follower_block_only_their_address_at_both_brokers(br
     follower.process.send_signal(signal.SIGHUP)  # empties the cache
     wait_until(lambda: "loaded the permissions" in follower.log)
     assert ask(follower, sensor) == 200
+
+
+@pytest.mark.parametrize("brokers", [True], indirect=True)
+def test_follower_checks_the_secrets_of_its_own_clients_itself(brokers):
+    leader, follower = brokers
+    local, sensor = register(follower, "local"), register(leader, "sensor")
+    assert (ask(follower, sensor), ask(leader, local)) == (200, 401)
+    leader.stop()
+    assert (ask(follower, local), ask(follower, ("local", "guess"))) == (200, 401)
 
 
 def test_follower_keeps_known_clients_while_its_leader_is_down(brokers):

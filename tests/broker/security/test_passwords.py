@@ -22,7 +22,7 @@ class Checker:
     async def check_password(self, credentials, address):
         await self.may_answer.wait()
         name, secret = credentials[0]
-        return PasswordLogin(name, frozenset()) if secret == "right" else None
+        return PasswordLogin("issuer", name, frozenset()) if secret == "right" else None
 
 
 def create_passwords(clock=lambda: 0.0):

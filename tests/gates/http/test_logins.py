@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import base64
 import json
+import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import httpx
 import pytest
@@ -12,6 +14,7 @@ from support.events import EventStream
 from support.raw import RawHttpConnection
 from support.secured import PERMISSIONS, SecuredBroker
 from support.subscriber import Subscriber, values
+from support.waiting import wait_until
 
 ANONYMOUS = '[anonymous]\nscopes = ["query", "subscribe"]\nread = ["urn:public"]\n'
 TEMPORARY_CLIENTS = "".join(
@@ -56,6 +59,7 @@ def secured(tmp_path_factory):
         "security.reregistration=true",
         "security.attempts_per_minute=20",
         "limits.client_subscriptions=3",
+        "limits.sockets=24",
         *("sparql.service_hosts=127.0.0.1", "sparql.load_hosts=127.0.0.1"),
         *("history.h.query=SELECT * { GRAPH <urn:public> { ?s ?p ?o } }", "history.h.key=s", "history.h.value=o"),
         "sparql.prefixes.merger=urn:merger:",
@@ -202,6 +206,17 @@ def test_browser_gets_no_challenge_that_opens_its_dialog(secured, headers, crede
     assert "access-control-allow-credentials" not in response.headers
 
 
+@pytest.mark.parametrize("path", ["/oauth/token", "/oauth/revoke"])
+def test_oauth_endpoint_opens_no_dialog_and_takes_no_password_from_a_foreign_form(secured, path):
+    def post(mode, credentials):
+        headers = FOREIGN_REQUESTS["form"] | {"Sec-Fetch-Mode": mode}
+        form = {"grant_type": "client_credentials", "token": "x"}
+        return secured.http.post(path, data=form, headers=headers, auth=credentials)
+
+    assert "Basic" not in post("navigate", None).headers["www-authenticate"]
+    assert [post(mode, password(secured)).status_code for mode in ("navigate", "no-cors", "cors")] == [403, 403, 200]
+
+
 @pytest.mark.parametrize("path", ["/update", "/sparql"])
 def test_get_with_a_password_applies_no_update(secured, path):
     assert secured.http.get(path, params={"update": "DROP ALL"}, auth=password(secured)).is_client_error
@@ -250,7 +265,7 @@ def test_wrong_login_is_never_anonymous(secured, login):
         assert subscriber.exchange({"subscribe": {"sparql": ALL_VALUES}})["status_code"] == 401
 
 
-@pytest.mark.parametrize("login", ["Bearer x.y.z", "Bearer ", "Basic YTpi", {"token": "x"}, 1])
+@pytest.mark.parametrize("login", ["Bearer x.y.z", "Bearer ", "Basic YTpi", {"token": "x"}, 1, "", False])
 def test_wrong_login_in_a_message_is_never_anonymous(secured, login):
     with secured.subscriber() as subscriber:
         assert subscriber.exchange({"subscribe": {"sparql": ALL_VALUES, "authorization": login}})["status_code"] == 401
@@ -314,6 +329,34 @@ def test_anonymous_caller_cannot_reach_the_allowed_hosts(secured, reload_with, p
         for update in f"LOAD SILENT <{own_url}/health>", f"INSERT {{ ?s ?s ?s }} WHERE {{ {query} }}":
             assert send_repeatedly(connection, None, update + padding) == {401}
     assert secured.http.post("/query", data={"query": f"ASK {{ ?service <urn:load> 'SERVICE' }}{padding}"}).is_success
+
+
+def test_anonymous_callers_of_many_addresses_leave_half_of_the_sockets_to_clients(secured):
+    def is_admitted(stack, number):
+        headers = {"X-Forwarded-For": f"198.51.100.{number}"}
+        if number % 2:
+            return stack.enter_context(EventStream(secured.http, ALL_VALUES, headers=headers)).response.is_success
+        subscriber = stack.enter_context(Subscriber(secured.running.ws, additional_headers=headers))
+        return "notification" in subscriber.exchange({"subscribe": {"sparql": ALL_VALUES}})
+
+    for _ in range(2):  # closed connections count no longer
+        wait_until(lambda: not secured.http.get("/connections", headers=secured.owner_headers()).json()["connections"])
+        with ExitStack() as stack:
+            assert [is_admitted(stack, number) for number in range(14)] == [True] * 12 + [False] * 2
+            stack.enter_context(secured.subscriber()).subscribe(ALL_VALUES, authorization=f"Bearer {secured.token()}")
+
+
+def test_anonymous_key_must_be_long_and_holds_for_a_retry_from_another_address(secured, reload_with):
+    reload_with(f'{PERMISSIONS}[anonymous]\nscopes = ["update"]\nwrite = ["urn:guests"]').raise_for_status()
+
+    def send(key, address):
+        headers = {"Idempotency-Key": key, "X-Forwarded-For": address}
+        return secured.http.post("/update", data={"update": "DROP SILENT GRAPH <urn:guests>"}, headers=headers)
+
+    assert send("app:999999", "192.0.2.6").status_code == 400
+    key = f"{uuid.uuid4().hex}:1"
+    responses = [send(key, address) for address in ("192.0.2.6", "192.0.2.7")]
+    assert ["idempotent-replayed" in response.headers for response in responses] == [False, True]
 
 
 def test_stream_port_needs_a_login(secured):
