@@ -224,8 +224,7 @@ class StreamHub:
         """Return "name: reason" for the first stream that cannot persist, fetch or store its events, or ""."""
         for name, managed in self._streams_by_name.items():
             source = managed.event_source
-            # Only a source that reads from outside the hub can be unavailable.
-            source_error = "" if source is None or isinstance(source, MergedStreamsSource) else source.last_error
+            source_error = "" if source is None else source.last_error
             store_problem = "" if managed.store_sink is None else managed.store_sink.problem
             reason = managed.stream.history.last_persistence_error or store_problem or source_error
             if reason:
@@ -406,7 +405,7 @@ def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
         }
         health["not_carried"] = managed.relay_replicated_feed.unsent_event_count
     if isinstance(managed.event_source, MergedStreamsSource):
-        health["missed"] = 0  # for programs that watch it
+        health["missed"] = managed.event_source.missed_event_count
     elif managed.event_source is not None:
         health["trouble"] = managed.event_source.last_error
         if not isinstance(managed.event_source, SparqlSubscriptionSource):

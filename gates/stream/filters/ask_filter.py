@@ -9,13 +9,12 @@ An allowed query with k patterns takes at most n**k steps of about 0.3 us on n t
 or `+`, counts as a pattern. Usually, the bound is far lower: a pattern with a constant predicate matches only the
 triples with that predicate, and each combination of matches is followed by a lookup among at most n triples.
 
-If both bounds exceed `MAX_EVALUATION_STEPS`, the query is not evaluated. The event then passes if it has all the terms
-that the query requires, because a consumer can discard an event, but cannot notice one that it never gets.
+If both bounds exceed `MAX_EVALUATION_STEPS`, the query is not evaluated. If the event has all the terms that the query
+requires, `ParsedEvent.on_unchecked` then decides.
 """
 
 from __future__ import annotations
 
-import logging
 import math
 from dataclasses import dataclass
 
@@ -33,8 +32,6 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .index_keys import Requirement, build_term_key, list_body_keys, merge_alternatives
 from .parsed_event import ParsedEvent
-
-log = logging.getLogger("triplewire.gates.stream")
 
 MAX_EVALUATION_STEPS = 1_000_000
 _ALLOWED_FUNCTION_NAMES_TEXT = """
@@ -67,7 +64,7 @@ class AskFilter:
         return list(self.requirements)
 
     def accepts_event(self, parsed: ParsedEvent) -> bool:
-        """Return whether the query is true for the event's graph. If that takes too long, return whether it may be."""
+        """Return whether the query is true for the event's graph. See the module for one that takes too long."""
         size = len(parsed.quads)
         if not size:
             return False
@@ -88,12 +85,8 @@ class AskFilter:
         keys = set(list_body_keys(parsed))
         if any(keys.isdisjoint(requirement) for requirement in self.requirements):
             return False
-        log.warning(
-            "the filter %.200r passes the event %.60s unchecked, because it has too many triples",
-            self.query_text,
-            parsed.event.event_id,
-        )
-        return True
+        event_id = parsed.event.event_id
+        return parsed.on_unchecked(f"the event {event_id:.60} has too many triples for {self.query_text!r:.200}")
 
 
 def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:

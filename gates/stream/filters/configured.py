@@ -13,6 +13,7 @@ from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.filters.filters import UrlParameterFilter, parse_filter
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
+from triplewire.gates.stream.sources.losses import LossReport
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -21,11 +22,18 @@ class ConfiguredFilter:
     """The filter, defined in the settings, that selects which events a stream copies from other streams.
 
     It consists of conditions written like URL parameters, and an optional Python plug-in that may keep state.
+
+    An event that the conditions cannot check does not pass, because the stream may feed an alarm, or have other
+    readers than its source. `losses` reports such events.
     """
 
     def __init__(
-        self, url_parameter_filter: UrlParameterFilter, plugin_predicate: Callable[[Item], object] | None
+        self,
+        stream_name: str,
+        url_parameter_filter: UrlParameterFilter,
+        plugin_predicate: Callable[[Item], object] | None,
     ) -> None:
+        self.losses = LossReport(stream_name)
         self._url_parameter_filter = url_parameter_filter
         self._plugin_predicate = plugin_predicate
 
@@ -36,7 +44,7 @@ class ConfiguredFilter:
         """
         if event.event_type == GAP_EVENT_TYPE:
             return True
-        if self._url_parameter_filter and not self._url_parameter_filter.accepts_event(ParsedEvent(event)):
+        if self._url_parameter_filter and not self._meets_conditions(event):
             return False
         if self._plugin_predicate is None:
             return True
@@ -45,6 +53,20 @@ class ConfiguredFilter:
         except Exception:
             log.exception("filter plug-in failed")
             return False
+
+    def _meets_conditions(self, event: Item) -> bool:
+        reasons: list[str] = []
+
+        def reject(reason: str) -> bool:
+            reasons.append(reason)
+            return False
+
+        passes = self._url_parameter_filter.accepts_event(ParsedEvent(event, reject))
+        if reasons and not passes:
+            self.losses.record_loss(f"skipped an event: {reasons[0]}")
+        else:
+            self.losses.record_success()
+        return passes
 
 
 def build_configured_filter(name: str, config: StreamConfig, limits: LimitsConfig) -> ConfiguredFilter:
@@ -66,7 +88,7 @@ def build_configured_filter(name: str, config: StreamConfig, limits: LimitsConfi
         raise ConfigError(f"{setting}.only: {error.description}") from error
     if len(set(pairs)) > url_filter.canonical_query_string.count("=") or (pairs and not url_filter):
         raise ConfigError(f"{setting}.only: {config.only!r} has an unknown or empty filter")
-    return ConfiguredFilter(url_filter, _load_filter_plugin(config.python, f"{setting}.python"))
+    return ConfiguredFilter(name, url_filter, _load_filter_plugin(config.python, f"{setting}.python"))
 
 
 def _load_filter_plugin(reference: str, setting: str) -> Callable[[Item], object] | None:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 import types
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cached_property
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
-
-log = logging.getLogger("triplewire.gates.stream")
+from triplewire.gates.stream.sources.losses import LossReport
 
 RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
     {
@@ -31,6 +29,7 @@ RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
 # A long prefix can make a body's terms fill any memory. Measuring them takes time, so only large bodies are measured.
 _LARGE_BODY_BYTES = 256 * 1024
 _MAX_EXPANDED_CHARS_PER_BODY_BYTE = 32
+_UNCHECKED_EVENTS_LOG = LossReport("consumers' filters")
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
@@ -41,16 +40,31 @@ def rdf_format(syntax: str) -> RdfFormat | None:
     return RDF_FORMAT_BY_MEDIA_TYPE.get(syntax.partition(";")[0].strip().lower())
 
 
-class ParsedEvent:
-    """An event whose RDF body is parsed on first use, at most once for all filters."""
+def _log_and_pass(reason: str) -> bool:
+    # A consumer can discard an event, but cannot notice one that it never gets.
+    _UNCHECKED_EVENTS_LOG.record_loss(reason)
+    return True
 
-    def __init__(self, event: Item) -> None:
+
+class ParsedEvent:
+    """An event whose RDF body is parsed on first use, at most once for all filters.
+
+    `on_unchecked` is told why a filter cannot check the event. If the body could be read, it decides whether the event
+    passes.
+    """
+
+    def __init__(self, event: Item, on_unchecked: Callable[[str], bool] = _log_and_pass) -> None:
         self.event = event
+        self.on_unchecked = on_unchecked
 
     @cached_property
     def quads(self) -> tuple[Quad, ...]:
         """The quads in the body. Empty if the body is not valid RDF."""
-        return tuple(_parse_body(self.event))
+        event = self.event
+        quads = tuple(_parse_body(event))
+        if not quads and len(event.body) > _LARGE_BODY_BYTES and rdf_format(event.syntax) is not None:
+            self.on_unchecked(f"cannot filter the event {event.event_id:.60}: its RDF is invalid, or expands too much")
+        return quads
 
     @cached_property
     def iris(self) -> frozenset[str]:
@@ -76,11 +90,4 @@ def _parse_body(event: Item) -> tuple[Quad, ...]:
         return ()
     if len(event.body) <= _LARGE_BODY_BYTES:
         return parse_body_quads(event.body, format_)
-    quads = parse_body_quads(event.body, format_, _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body))
-    if not quads:
-        log.warning(
-            "filters cannot read the %s of the event %.60s: it is invalid or expands too much",
-            format_.name,
-            event.event_id,
-        )
-    return quads
+    return parse_body_quads(event.body, format_, _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body))

@@ -27,6 +27,16 @@ class MergedStreamsSource:
         self._target_feed = target_feed
         self._event_filter = event_filter
 
+    @property
+    def last_error(self) -> str:
+        """The reason why the filter has recently skipped an event without checking it, or ""."""
+        return self._event_filter.losses.problem
+
+    @property
+    def missed_event_count(self) -> int:
+        """The number of events that the filter has skipped without checking them."""
+        return self._event_filter.losses.count
+
     async def run(self) -> None:
         """Copy the events that pass the filter from the input streams to the target, until all inputs have ended."""
         async with asyncio.TaskGroup() as tasks:

@@ -718,11 +718,13 @@ async def test_neighbor_that_never_dials_is_reported_unreachable():
 
 
 async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(overlay):
+    bystander = await overlay.add("on-demand", linger_s=10.0)
+    await overlay.linked()
     sink = RecordingSink()
     for name, recorder in (("n00", RecordingSink()), ("n01", sink)):
         overlay.nodes[name].add_stream("more", recorder)
         overlay.nodes[name].set_consumer_count("more", 1)
-    publisher, bystander = overlay.nodes["n00"], overlay.nodes["n02"]
+    publisher = overlay.nodes["n00"]
     bystander.add_stream("more", RecordingSink())
     await publisher.wait_until_allowed_to_publish("more")
     await publisher.publish_events("more", items(5, size=10_000))
@@ -730,7 +732,7 @@ async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(o
 
     await publisher.wait_until_allowed_to_publish(STREAM)
     await publisher.publish_events(STREAM, items(1, "marker"))
-    await until(lambda: overlay.sinks["n02"].ids)
+    await until(lambda: overlay.sinks["on-demand"].ids)
     assert bystander.counters.data_in_bytes < 10_000
 
 

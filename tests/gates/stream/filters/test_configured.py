@@ -16,6 +16,16 @@ def configured_filter(**settings):
     return build_configured_filter("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
+def test_event_that_the_conditions_cannot_check_is_skipped_and_reported():
+    chosen = configured_filter(only=("ask=ASK { ?a <urn:p> ?x . ?b <urn:p> ?y . ?c <urn:p> ?z }",))
+    body = b"".join(b"<urn:s%d> <urn:p> 1 ." % n for n in range(200))
+    assert chosen.accepts_event(item("small", b"<urn:s> <urn:p> 1 ."))
+    assert not chosen.accepts_event(item("unrelated", body.replace(b"urn:p", b"urn:q")))
+    assert not chosen.losses.problem
+    assert not chosen.accepts_event(item("dense-event", body))
+    assert "dense-event" in chosen.losses.problem
+
+
 def test_plugin_exception_rejects_event_and_is_logged(caplog):
     chosen = configured_filter(only=("source=src-1",))
     chosen._plugin_predicate = lambda _: 1 / 0
