@@ -13,7 +13,7 @@ from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.filters.filters import UrlParameterFilter, parse_filter
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
-from triplewire.gates.stream.sources.losses import LossReport
+from triplewire.gates.stream.losses import LossReport
 
 log = logging.getLogger("triplewire.gates.stream")
 

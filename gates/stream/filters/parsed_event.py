@@ -11,7 +11,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.sources.losses import LossReport
+from triplewire.gates.stream.losses import LossReport
 
 RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
     {

@@ -37,9 +37,9 @@ from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish
 from triplewire.gates.identity import create_token_source
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.losses import LossReport
 from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 
-from .losses import LossReport
 from .publishing import create_missed_period_marker, publish_with_retry
 
 log = logging.getLogger("triplewire.gates.stream")

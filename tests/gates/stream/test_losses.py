@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.gates.stream.sources.losses import MIN_PROBLEM_DURATION_S, LossReport
+from triplewire.gates.stream.losses import MIN_PROBLEM_DURATION_S, LossReport
 
 
 @pytest.mark.parametrize("has_success", [False, True])

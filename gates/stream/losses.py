@@ -1,4 +1,4 @@
-"""The report of events that a stream's source or its store has to skip, for the log and for /health."""
+"""The report of events that a stream's source, filter or store has to skip, for the log and for /health."""
 
 from __future__ import annotations
 
