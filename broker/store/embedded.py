@@ -57,6 +57,7 @@ from triplewire.broker.update.elements import plan_elements
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.snapshots import plan_snapshot
+from triplewire.broker.update.split import SplitUpdateText
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.broker.wire.serializers import write_results
@@ -331,7 +332,9 @@ class EmbeddedStore:
 
     def _compute_update_delta(self, update: Update) -> QuadDelta:
         store = self.view_asserted_quads()
-        for planner in self._fast_update_planners:
+        planners = self._fast_update_planners
+        # Only the prepared planner, which is the last one, can use the terms of a text that is already split.
+        for planner in reversed(planners) if type(update.sparql) is SplitUpdateText else planners:
             delta = planner.compute_delta(store, update)
             if delta is not None:
                 return self._add_consequences(delta, update.rights)

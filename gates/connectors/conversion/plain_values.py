@@ -1,0 +1,52 @@
+"""Fast path for the most common values of a prepared template: absolute IRIs, and short integers and decimals.
+
+The general way writes a value as SPARQL (`jsap/terms.py`), and parses that text again. These values are already in
+their final form, so both the text and the term follow directly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from decimal import Decimal
+from functools import partial
+from typing import TypeAlias
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.update.canonical import is_canonical_number
+from triplewire.broker.update.templates import parse_constant
+from triplewire.jsap.terms import ForcedBinding, expand_iri
+
+_TextAndTerm: TypeAlias = tuple[str, NamedNode | Literal]
+
+
+def choose_plain_converter(
+    binding: ForcedBinding, namespaces: Mapping[str, str]
+) -> Callable[[object], _TextAndTerm | None]:
+    """Return a function that gives the SPARQL text and the term for a variable's value, or None if it is not plain."""
+    if binding.type == "uri":
+        return partial(_convert_iri, namespaces)
+    if binding.type == "literal" and binding.datatype and not binding.language:
+        datatype = expand_iri(binding.datatype, namespaces)
+        if datatype == XSD + "integer":
+            return partial(_convert_number, {int}, NamedNode(datatype), f'"^^<{datatype}>')
+        if datatype == XSD + "decimal":
+            return partial(_convert_number, {int, Decimal}, NamedNode(datatype), f'"^^<{datatype}>')
+    return lambda _: None
+
+
+def _convert_iri(namespaces: Mapping[str, str], value: object) -> _TextAndTerm | None:
+    if type(value) is str and value.partition(":")[0] not in namespaces:
+        text = f"<{value}>"
+        try:
+            return text, parse_constant(text)
+        except ValueError:
+            return None
+    return None
+
+
+def _convert_number(types: set[type], datatype: NamedNode, suffix: str, value: object) -> _TextAndTerm | None:
+    if type(value) in types and is_canonical_number(text := str(value)):
+        return f'"{text}{suffix}', Literal(text, datatype=datatype)
+    return None
