@@ -35,6 +35,10 @@ class Scope(Enum):
     SUBSCRIBE = "subscribe"
     PUBLISH = "publish"
     ADMIN = "admin"
+    RUN = "run"  # only tokens have this scope; the permissions list the named updates instead
+
+
+GRANTABLE_SCOPES = frozenset(Scope) - {Scope.RUN}
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,12 +111,8 @@ NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset
 
 
 def list_token_scopes(scopes: frozenset[Scope], rights: Rights) -> frozenset[Scope]:
-    """Return the scopes that a token may name, for a client with these permissions.
-
-    Only a token that names the scope `update` can run named updates. That does not let the client send other updates,
-    because its permissions must allow each scope too.
-    """
-    return scopes if rights.runnable_updates == frozenset() else scopes | {Scope.UPDATE}
+    """Return the scopes that a token may name, for a client with these permissions."""
+    return scopes if rights.runnable_updates == frozenset() else scopes | {Scope.RUN}
 
 
 def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
@@ -187,13 +187,14 @@ class Access:
     """
 
     client_id: str
-    scopes: frozenset[Scope] = field(default_factory=lambda: frozenset(Scope))
+    scopes: frozenset[Scope] = GRANTABLE_SCOPES
     rights: Rights = ALL_RIGHTS
     expires_at: float = math.inf
     issuer: str = ""
     token_id: str = ""
     groups: tuple[str, ...] = ()  # as an identity provider has sent them
     is_invited: bool = False
+    subject: str = ""  # the claim `sub` of a provider's token, which tells apart the users of one application
 
     @property
     def name(self) -> str:

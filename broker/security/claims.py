@@ -35,6 +35,7 @@ class TokenClaims:
     role: Role | None = None
     generation: float | None = None
     are_groups_withheld: bool = False  # the provider has left the groups out, because there are too many
+    subject: str = ""
 
 
 def require_string_claim(claims: Mapping[str, Any], name: str) -> str:

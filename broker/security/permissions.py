@@ -25,6 +25,7 @@ from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import (
     ALL_RIGHTS,
+    GRANTABLE_SCOPES,
     NO_RIGHTS,
     GraphSet,
     Rights,
@@ -42,8 +43,8 @@ _log = logging.getLogger("triplewire.broker.security")
 ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 
 _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
-_PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
-_SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
+_PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (GRANTABLE_SCOPES - {Scope.ADMIN}, ALL_RIGHTS)
+_SCOPES_BY_NAME = {scope.value: scope for scope in Scope if scope in GRANTABLE_SCOPES}
 _PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow", "run")
 _ANONYMOUS_TOML_KEYS = ("scopes", "read", "append", "write", "run")
 _SCOPES_WITH_LOGIN_ONLY = (Scope.ADMIN, Scope.PUBLISH)

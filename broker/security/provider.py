@@ -23,7 +23,7 @@ from triplewire.broker.runtime.tls import client_context
 from .claims import TokenClaims, require_string_claim, require_time_claim, validate_time_claims
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error, quote_public_value, unknown_issuer_error
 from .provider_claims import extract_name, extract_scopes, extract_strings, is_claim_withheld
-from .roles import find_role
+from .roles import find_role, format_audience
 
 _log = logging.getLogger("triplewire.broker.security")
 
@@ -99,7 +99,9 @@ class IdentityProvider:
         # Amazon Cognito's access tokens have no audience, and name the client that they were issued to instead.
         audiences = claims.get("client_id") if _is_amazon_cognito_token(claims) else claims.get("aud")
         role = find_role(self._audience, audiences)  # the provider of a follower is its leader
-        if role is None and self._audience not in (audiences if isinstance(audiences, list) else [audiences]):
+        scopes = extract_scopes(claims)
+        is_for_broker = audiences == format_audience(self._audience, role, scopes)
+        if not is_for_broker and self._audience not in (audiences if isinstance(audiences, list) else [audiences]):
             raise invalid_token_error(
                 f"the token is for another audience ({quote_public_value(audiences)}); see security.provider_audience"
             )
@@ -107,13 +109,14 @@ class IdentityProvider:
         return TokenClaims(
             self.issuer,
             client_id=extract_name(claims, self._config.provider_client_claim),
-            scopes=extract_scopes(claims),
+            scopes=scopes,
             jti=require_string_claim(claims, "jti") if "jti" in claims else "",
             issued_at=require_time_claim(claims, "iat") if "iat" in claims else 0.0,
             expires_at=expires,
             groups=extract_strings(claims, self._config.provider_groups_claim),
             are_groups_withheld=is_claim_withheld(claims, self._config.provider_groups_claim),
             role=role,
+            subject=subject if isinstance(subject := claims.get("sub"), str) else "",
         )
 
 

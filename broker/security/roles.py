@@ -2,6 +2,9 @@
 
 The role is part of the token's audience, as in `triplewire#viewer`. A broker that does not know roles therefore refuses
 the token, and cannot give its holder the rights of a client with the same name, or those of `[default]`.
+
+For the same reason, a token whose only scope is `run` has the audience `triplewire#run`. An earlier follower would find
+no scope that it knows, and conclude that the token limits nothing.
 """
 
 from __future__ import annotations
@@ -43,9 +46,11 @@ class Role(Enum):
         return replace(rights, publishable_streams=nothing, consumable_streams=nothing, listed_streams=nothing)
 
 
-def format_audience(audience: str, role: Role | None) -> str:
+def format_audience(audience: str, role: Role | None, scopes: frozenset[Scope] | None = None) -> str:
     """Return the `aud` claim of a token for a role, or for an ordinary client if `role` is None."""
-    return audience if role is None else f"{audience}#{role.value}"
+    if role is not None:
+        return f"{audience}#{role.value}"
+    return f"{audience}#{Scope.RUN.value}" if scopes == {Scope.RUN} else audience
 
 
 def find_role(audience: str, claim: object) -> Role | None:

@@ -243,8 +243,9 @@ class TokenAuthority:
                 claims.client_id, claims.groups, provider=is_from_provider
             )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
-        if claims.scopes is not None and Scope.UPDATE not in claims.scopes and rights.runnable_updates != frozenset():
-            rights = replace(rights, runnable_updates=frozenset())  # a token for reading changes nothing
+        may_change_data = claims.scopes is None or not claims.scopes.isdisjoint({Scope.UPDATE, Scope.RUN})
+        if not may_change_data and rights.runnable_updates != frozenset():
+            rights = replace(rights, runnable_updates=frozenset())
         client_id = claims.client_id
         # A tracker or relay has one issuer, and the stream registry lists publishers by their plain names.
         if self._local_token_issuer is not None and self._permissions.provider_kind.qualifies_client_id(
@@ -260,6 +261,7 @@ class TokenAuthority:
             token_id=claims.jti,
             groups=claims.groups,
             is_invited=claims.role is not None,
+            subject=claims.subject,
             claims=claims,
             is_from_provider=is_from_provider,
         )

@@ -78,7 +78,7 @@ class TokenIssuer:
         claims = {
             "iss": self.issuer,
             "sub": client_id,
-            "aud": format_audience(self._audience, role),
+            "aud": format_audience(self._audience, role, scopes),
             "client_id": client_id,
             "iat": now,
             "nbf": now,
@@ -124,7 +124,11 @@ class TokenIssuer:
     def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
         self._check_issuer(require_string_claim(claims, "iss"))
         role = find_role(self._audience, require_string_claim(claims, "aud"))
-        if role is None and claims["aud"] != self._audience:
+        scope = claims.get("scope")
+        if not isinstance(scope, str):
+            raise invalid_token_error("the token's claim scope must be a string")
+        scopes = parse_scopes(scope)
+        if claims["aud"] != format_audience(self._audience, role, scopes):
             raise invalid_token_error("the token is for another audience")
         expires = self._validate_times(claims)
         client = require_string_claim(claims, "client_id")
@@ -135,13 +139,10 @@ class TokenIssuer:
             or require_time_claim(claims, "iat") > expires
         ):
             raise invalid_token_error("the token's claim iat is later than its nbf or exp")
-        scope = claims.get("scope")
-        if not isinstance(scope, str):
-            raise invalid_token_error("the token's claim scope must be a string")
         return TokenClaims(
             self.issuer,
             client_id=client,
-            scopes=parse_scopes(scope),
+            scopes=scopes,
             jti=require_string_claim(claims, "jti"),
             issued_at=require_time_claim(claims, "iat"),
             expires_at=expires,

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, NO_RIGHTS, Rights, Scope
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, GRANTABLE_SCOPES, NO_RIGHTS, Rights, Scope
 from triplewire.broker.security.permissions import Permissions
 
 EXAMPLE_FILE = Path(__file__).parents[3] / "conf" / "permissions.toml"
@@ -50,7 +50,7 @@ def test_example_file_grants_what_its_comments_describe():
     assert rights.may_append(MEASUREMENTS_GRAPH)
     assert rights.may_append("http://example.org/commands")
     scopes, rights = permissions.get_client_scopes_and_rights("operator")
-    assert scopes == set(Scope)
+    assert scopes == GRANTABLE_SCOPES
     assert (rights.readable_graphs, rights.writable_graphs) == (None, None)
     assert rights.may_append("http://example.org/anything")
     assert [
@@ -65,7 +65,7 @@ def test_example_file_grants_what_its_comments_describe():
 
 def test_without_a_file_every_client_has_all_scopes_but_admin():
     permissions = Permissions(None)
-    assert permissions.get_client_scopes_and_rights("anybody") == (set(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
+    assert permissions.get_client_scopes_and_rights("anybody") == (GRANTABLE_SCOPES - {Scope.ADMIN}, ALL_RIGHTS)
     assert not permissions.is_listed_for_registration("anybody")
     assert permissions.reload()
 

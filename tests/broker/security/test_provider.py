@@ -468,3 +468,18 @@ async def test_provider_token_is_not_logged_during_a_key_fetch(provider, caplog)
         )
     assert caplog.text
     assert all(part not in caplog.text for part in token.split("."))
+
+
+async def test_claims_have_the_subject_even_if_the_name_is_that_of_an_application(judge):
+    claims = await judge(sub="ann", azp="webapp")
+    assert (claims.client_id, claims.subject) == ("webapp", "ann")
+
+
+async def test_token_that_can_only_run_named_updates_has_an_audience_of_its_own(judge, tmp_path):
+    """An earlier follower would take a token without a known scope for an unlimited one."""
+    token = SecurityHarness(tmp_path).tokens.issue("app", frozenset({Scope.RUN}), 60).token
+    audience = Jws.parse(token).claims["aud"]
+    assert audience != "triplewire"
+    assert (await judge(aud=audience, scope="run")).scopes == {Scope.RUN}
+    with pytest.raises(Unauthorized):
+        await judge(aud=audience)

@@ -210,10 +210,12 @@ def test_configuring_neither_own_tokens_nor_an_identity_provider_raises_config_e
         TokenAuthority(None, world.permissions, world.revoked)
 
 
-async def test_token_runs_named_updates_only_if_it_names_the_scope_update(listed):
+async def test_token_runs_named_updates_only_if_it_names_the_scope_run_or_update(listed):
     listed.write("[groups.g]\nrun = ['close']\n[clients.a]\ngroups = ['g']\nscopes = ['query']\nrun = ['move']\n")
     listed.guarded.reload_permissions()
     access = await listed.guarded.verify_token(issue_token(listed))
     assert (access.scopes, access.rights.runnable_updates) == ({Scope.QUERY}, {"close", "move"})
     access = await listed.guarded.verify_token(issue_token(listed, scopes=frozenset({Scope.QUERY})))
     assert not access.rights.may_run("move")
+    access = await listed.guarded.verify_token(issue_token(listed, scopes=frozenset({Scope.RUN})))
+    assert (access.scopes, access.rights.may_run("move")) == (set(), True)
