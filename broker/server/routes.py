@@ -20,10 +20,10 @@ from triplewire.gates.http.forwarded import TrustedProxies
 from triplewire.gates.http.hosted import HostedGates
 from triplewire.gates.http.logins import Caller, HttpLogins
 from triplewire.gates.http.router import LazyApplication, Router
+from triplewire.gates.named_updates.registry import NamedUpdates
 from triplewire.gates.origins import create_cookie_policy
-from triplewire.gates.sparql import endpoint, explain, graph_store, prefixes, query, update
+from triplewire.gates.sparql import endpoint, explain, graph_store, named_updates, prefixes, query, update
 from triplewire.gates.sparql.conditional import DigestReader
-from triplewire.gates.sparql.named_updates import NamedUpdateGate
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
@@ -154,9 +154,9 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY, also_admits=_ANY_CALLER)
     router.add_route(paths.update, wrap(update_gate), update.METHODS, None, also_admits=_ANY_CALLER)
     if NAMED_UPDATES_URL_PATH not in astuple(paths):  # otherwise the operator has assigned it to another endpoint
-        named_gate = wrap(NamedUpdateGate(update_gate))
+        named_gate = wrap(named_updates.NamedUpdateGate(update_gate, _get_named_updates(broker)))
         router.add_route(
-            NAMED_UPDATES_URL_PATH, named_gate, update.METHODS, None, with_subpaths=True, also_admits=_ANY_CALLER
+            NAMED_UPDATES_URL_PATH, named_gate, named_updates.METHODS, None, with_subpaths=True, also_admits=_ANY_CALLER
         )
     for path in (paths.sparql, paths.query) if paths.query == paths.update else (paths.sparql,):
         endpoint_gate = endpoint.QueryAndUpdateGate(query_gate, update_gate, create_graph_gate(path.rstrip("/")))
@@ -165,8 +165,11 @@ def create_router(broker: Broker, warning: str = "") -> Router:
 
 
 def _create_update_gate(broker: Broker) -> update.UpdateGate:
-    part = next(part for part in broker.applier.parts if isinstance(part, NamedUpdatesPart))
-    return update.UpdateGate(broker.replication.write_executor, broker.replication.position, part.named_updates)
+    return update.UpdateGate(broker.replication.write_executor, broker.replication.position, _get_named_updates(broker))
+
+
+def _get_named_updates(broker: Broker) -> NamedUpdates:
+    return next(part.named_updates for part in broker.applier.parts if isinstance(part, NamedUpdatesPart))
 
 
 def _add_replication_routes(

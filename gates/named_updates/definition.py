@@ -12,7 +12,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
 from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
 from triplewire.broker.model import Update
-from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, Scope
+from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
@@ -42,7 +42,7 @@ class NamedUpdate:
         profile = self.configured.profile
         self._bindings = profile.updates[self.configured.id].forced_bindings
         try:
-            graph_variables = check_text(self.configured, config.sparql)
+            usage = check_text(self.configured, config.sparql)
             self._types = {
                 variable: ValueType(binding, profile.namespaces)
                 for variable, binding in self._bindings.items()
@@ -50,9 +50,15 @@ class NamedUpdate:
             }
         except (ValueError, ProfileError, RequestError, SyntaxError) as error:
             raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
-        self._read_graph_variables = graph_variables.read - {self._caller_variable}
-        self._written_graph_variables = graph_variables.written - {self._caller_variable}
+        self._read_graph_variables = usage.read_variables - {self._caller_variable}
+        self._written_graph_variables = usage.written_variables - {self._caller_variable}
+        self._deletes = usage.deletes
         self._binder = UpdateBinder(*self.configured)
+
+    @property
+    def variables(self) -> list[str]:
+        """The names of the values that a call has."""
+        return list(self._types)
 
     def bind(self, values_text: str, access: Access, callers: CallerNames) -> Update:
         """Build the update for a call by a client that has the right `run` or the scope `update`.
@@ -63,17 +69,17 @@ class NamedUpdate:
         """
         values = self._read_values(parse_values(values_text))
         if self._caller_variable:
-            values[self._caller_variable] = f"<{self._identify(access, callers)}>"
+            values[self._caller_variable] = f"<{callers.identify(access)}>"
         try:
             update = self._binder.bind(values)
         except ValueError as error:
             raise MalformedRequest(f"{error!s:.500}") from error
         rights = access.rights
         is_trusted = rights.may_run(self._name)
-        if is_trusted and (self._read_graph_variables or self._written_graph_variables):
-            is_trusted = self._check_chosen_graphs(values, access)
         if is_trusted:
-            rights = _grant_writing(rights.readable_graphs)
+            self._check_chosen_graphs(values, rights)
+            # An update that only inserts stays an append, which cannot make retention or a history drop anything.
+            rights = _extend_rights(rights.readable_graphs, None if self._deletes else rights.writable_graphs)
         return Update(update.sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=is_trusted)
 
     def _read_values(self, members: Mapping[str, Any]) -> dict[str, object]:
@@ -92,27 +98,14 @@ class NamedUpdate:
                 raise MalformedRequest(f"?{name}: {error!s:.500}") from error
         return values
 
-    def _identify(self, access: Access, callers: CallerNames) -> str:
-        iri = callers.find_iri(access)
-        if iri is None and access.issuer:
-            raise Forbidden(f"{self._name} records its caller; log in at the leader, or set security.issuer here")
-        if iri is None:
-            raise Forbidden(f"{self._name} records its caller, so it needs a login")
-        return iri
-
-    def _check_chosen_graphs(self, values: Mapping[str, object], access: Access) -> bool:
-        """Check the graphs that the values name. Return False if the update must run with the caller's own rights."""
-        rights = access.rights
+    def _check_chosen_graphs(self, values: Mapping[str, object], rights: Rights) -> None:
         for name in self._read_graph_variables:
             if not rights.may_read(graph := self._resolve_graph(name, values[name])):
                 raise Forbidden(f"?{name}: this client may not read the graph <{graph:.200}>")
-        may_write_all = True
+        may_change = rights.may_write if self._deletes else rights.may_append
         for name in self._written_graph_variables:
-            if not rights.may_write(graph := self._resolve_graph(name, values[name])):
-                if not (rights.may_append(graph) and Scope.UPDATE in access.scopes):
-                    raise Forbidden(f"?{name}: this client may not write the graph <{graph:.200}>")
-                may_write_all = False  # only the planner can tell whether the update just appends
-        return may_write_all
+            if not may_change(graph := self._resolve_graph(name, values[name])):
+                raise Forbidden(f"?{name}: this client may not write the graph <{graph:.200}>")
 
     def _resolve_graph(self, name: str, value: object) -> str:
         binding = self._bindings[name]
@@ -124,8 +117,9 @@ class NamedUpdate:
 
 
 @lru_cache(maxsize=256)
-def _grant_writing(readable_graphs: GraphSet) -> Rights:
-    return ALL_RIGHTS if readable_graphs is None else Rights(readable_graphs)
+def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet) -> Rights:
+    rights = Rights(readable_graphs, None, writable_graphs)
+    return ALL_RIGHTS if rights == ALL_RIGHTS else rights
 
 
 def _load_update(name: str, section: NamedUpdateConfig, caller: str, config: Config) -> ConfiguredUpdate:

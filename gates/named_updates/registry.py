@@ -25,16 +25,16 @@ class NamedUpdates:
         self.callers = CallerNames(config)
 
     def bind(self, name: str, values_text: str, access: Access) -> Update:
-        """Build the update for a client's call, whose values are a JSON object.
+        """Build the update for a client's call, whose values are a JSON object. Raise `RequestError` if it is wrong."""
+        return self.find(name, access).bind(values_text, access, self.callers)
 
-        Raises:
-            RequestError: The client may not run the update, there is none of that name, or a value is wrong.
-        """
+    def find(self, name: str, access: Access) -> NamedUpdate:
+        """Return an update. Raise `RequestError` if the client may not run it, or there is none of that name."""
         # The right comes first, so that a client without it does not learn which updates exist.
-        if not access.rights.may_run(name) and Scope.UPDATE not in access.scopes:
+        if not access.rights.may_run(name) and (access.is_anonymous or Scope.UPDATE not in access.scopes):
             access.require_any_update()
             raise Forbidden(f"this client may not run the update {name!r:.100}")
         named_update = self.by_name.get(name)
         if named_update is None:
             raise NotFound(f"the settings have no update with the name {name!r:.100}", code=UNKNOWN_UPDATE_CODE)
-        return named_update.bind(values_text, access, self.callers)
+        return named_update

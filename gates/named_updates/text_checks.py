@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pyoxigraph import Literal, NamedNode
@@ -28,15 +28,16 @@ from triplewire.jsap.variable_scan import VariableRole, VariableScanResult, scan
 _MARKER_PREFIX = f"{placeholders.IRI_NAMESPACE}value:"
 
 
-class GraphVariables(NamedTuple):
-    """The variables whose values name the graphs that an update reads, and those that it changes."""
+class GraphUsage(NamedTuple):
+    """The variables whose values name the graphs that an update reads and changes, and whether it can delete."""
 
-    read: frozenset[str]
-    written: frozenset[str]
+    read_variables: frozenset[str]
+    written_variables: frozenset[str]
+    deletes: bool
 
 
-def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphVariables:
-    """Check that a call can choose graphs only with values that stand for them directly, and return those variables.
+def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphUsage:
+    """Check that a call can choose graphs only with values that stand for them directly, and return how it uses them.
 
     Raises:
         ValueError: The text gives a caller another way to choose a graph or an address, or to evade a condition.
@@ -53,12 +54,24 @@ def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphVaria
     example = configured.profile.update(configured.id, markers)
     read: set[str] = set()
     written: set[str] = set()
-    for operation in parse_operations(example.sparql, config.prefixes, config.base_iri):
+    operations = parse_operations(example.sparql, config.prefixes, config.base_iri)
+    for operation in operations:
         if isinstance(operation, ModifyOperation):
             _check_minus_patterns(operation.where_text)
         read.update(_select_value_names(_list_read_graphs(operation)))
         written.update(_select_value_names(_list_written_graphs(operation)))
-    return GraphVariables(frozenset(read), frozenset(written))
+    return GraphUsage(frozenset(read), frozenset(written), any(map(_deletes, operations)))
+
+
+def _deletes(operation: Operation) -> bool:
+    match operation:
+        case InsertOrDeleteDataOperation():
+            return not operation.is_insert
+        case ModifyOperation():
+            return operation.delete_template is not None
+        case GraphTransferOperation():
+            return operation.sparql_keyword != "ADD"
+    return isinstance(operation, ClearOperation)
 
 
 def _is_address(scan: VariableScanResult, index: int) -> bool:
@@ -101,7 +114,7 @@ def _list_written_graphs(operation: Operation) -> list[object]:
             return [operation.target, operation.source] if operation.sparql_keyword == "MOVE" else [operation.target]
 
 
-def _select_value_names(graphs: Iterator[object] | list[object]) -> Iterator[str]:
+def _select_value_names(graphs: Iterable[object]) -> Iterator[str]:
     for graph in graphs:
         # BIND, FILTER or a triple pattern would let a value choose this graph, after the gate has checked the rights.
         if isinstance(graph, TemplateVariable):

@@ -1,28 +1,37 @@
-"""`POST /updates/NAME`, which runs a named update with the values in a JSON object."""
+"""`POST /updates/NAME`, which runs a named update with the values in a JSON object. GET lists their names."""
 
 from __future__ import annotations
+
+import json
 
 from triplewire.broker.errors import MethodNotAllowed, UnsupportedMediaType
 from triplewire.broker.model import NamedCall
 from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES, NAMED_UPDATES_URL_PATH
 from triplewire.gates.http.prepared import FastPathOperation
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
+from triplewire.gates.named_updates.registry import NamedUpdates
 
-from .update import METHODS, UpdateGate
+from .update import UpdateGate
 
+METHODS = ("GET", "POST", "OPTIONS")
 _MEDIA_TYPE = "application/json"
 
 
 class NamedUpdateGate:
-    """The HTTP handler of the paths below /updates, which leaves all but the reading of a call to `update_gate`."""
+    """The HTTP handler of the paths below /updates. It reads a call, which `update_gate` then applies."""
 
-    def __init__(self, update_gate: UpdateGate) -> None:
+    def __init__(self, update_gate: UpdateGate, named_updates: NamedUpdates) -> None:
+        self._named_updates = named_updates
         self._update_gate = update_gate
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Run an update, and respond as for any other update. Raise `BrokerError` if it fails."""
-        request.client_access.require_any_update()
+        """Run an update and respond as for any other, or name its variables. Raise `BrokerError` if that fails."""
+        named_update = self._named_updates.find(_read_name(request), request.client_access)  # before the body is read
+        if request.method == "GET":
+            body = json.dumps({"variables": named_update.variables}).encode()
+            await response.send(200, JSON_CONTENT_TYPE, body, [("Cache-Control", "no-store")])
+            return
         if request.method != "POST":
             raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allowed_methods=METHODS)
         if request.media_type != _MEDIA_TYPE:

@@ -21,6 +21,7 @@ from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
+from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
 from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
@@ -168,6 +169,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                 body=_describe_content({"type": "string", "format": "binary"}, FILE_MEDIA_TYPE),
             )
         },
+        f"{NAMED_UPDATES_URL_PATH}/{{name}}": _describe_named_updates(),
         f"{INPUTS_URL_PATH}/{{name}}": {
             "post": _build_operation(
                 "Apply a message with the update of an input that receives posts",
@@ -202,6 +204,23 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                 refusals=(404, 410),
             )
         },
+    }
+
+
+def _describe_named_updates() -> OpenApiObject:
+    name = _describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}
+    json_object = _describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
+    return {
+        "get": _build_operation(
+            "List the variables of a named update", ok=json_object, parameters=[name], refusals=(404,)
+        ),
+        "post": _build_operation(
+            "Run a named update with a value for each of its variables",
+            ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON_MEDIA_TYPE),
+            parameters=[name],
+            body=json_object,
+            refusals=(404, 409, 422, 500, 502),
+        ),
     }
 
 

@@ -12,6 +12,7 @@ from triplewire.broker.config import Config, load
 from triplewire.broker.errors import ConfigError, Forbidden, MalformedRequest, NotFound
 from triplewire.broker.model import Update
 from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope
+from triplewire.broker.security.anonymous import AnonymousAccess
 from triplewire.gates.named_updates.definition import NamedUpdate
 from triplewire.gates.named_updates.registry import NamedUpdates
 
@@ -160,6 +161,17 @@ def test_value_names_only_a_graph_that_the_caller_may_write(define):
     assert len(embedded().apply_update(registry.bind("u", '{"g": ":own"}', access)).inserted) == 2
     with pytest.raises(Forbidden, match=r"\?g"):
         registry.bind("u", '{"g": ":log"}', access)
+
+
+@pytest.mark.parametrize(("text", "may_write"), [("INSERT DATA { :s :p 1 }", False), ("DELETE DATA { :s :p 1 }", True)])
+def test_update_that_only_inserts_is_an_append_for_retention_and_histories(define, text, may_write):
+    rights = define(text).bind("u", "{}", RUNNER).rights
+    assert (rights.may_append(""), rights.may_write(""), rights.may_read("")) == (True, may_write, False)
+
+
+def test_anonymous_caller_needs_the_right_to_run_even_with_the_scope_update(define):
+    with pytest.raises(Forbidden):
+        define("CLEAR ALL").bind("u", "{}", AnonymousAccess("anywhere"))
 
 
 def test_caller_can_name_a_graph_of_its_own(define):

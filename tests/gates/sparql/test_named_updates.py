@@ -10,6 +10,8 @@ import pytest
 from support.running import RunningBroker, free_port
 from support.secured import PERMISSIONS, SecuredBroker
 
+from triplewire.broker.security.jws import Jws
+
 PREFIXES = '[sparql.prefixes]\n"" = "urn:x:"\n'
 UPDATES = '''
 [updates.add]
@@ -105,6 +107,16 @@ def test_right_to_run_allows_no_other_write(broker):
 def test_anonymous_caller_runs_only_its_updates_and_none_that_records_a_caller(broker):
     names = ("vote", "add", "move", "unknown")
     assert [run(broker.http, {}, name, card=":a").status_code for name in names] == [200, 401, 401, 401]
+
+
+def test_token_of_a_client_with_the_right_to_run_lacks_the_scope_update(broker):
+    """A follower without a permissions file trusts the scopes of its leader's tokens."""
+    assert Jws.parse(broker.token("ann")).claims["scope"] == "query run"
+
+
+def test_client_that_may_run_an_update_learns_its_variables(broker):
+    assert broker.http.get("/updates/move", headers=broker.headers("ann")).json() == {"variables": ["card", "to"]}
+    assert broker.http.get("/updates/fail", headers=broker.headers("ann")).status_code == 403
 
 
 def test_client_has_the_same_name_with_its_password(broker, card):
