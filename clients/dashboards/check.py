@@ -141,6 +141,8 @@ class _PartReader:
             self._fail('a tile with "history" is a chart or a number, and has no "sparql"')
         if "action" in tile and tile.get("view") != "table":
             self._fail('only a table can have an "action"')
+        if "action" in tile and ("update" in item["action"]) == ("run" in item["action"]):
+            self._fail('an "action" needs either "update" or "run"')
         lower, upper = (_read_limit(tile.get("options", {}).get(name, "")) for name in ("warnBelow", "warnAbove"))
         if lower is not None and upper is not None and lower > upper:
             self._fail("the lower limit is above the upper limit")
@@ -207,6 +209,7 @@ _TYPE_TESTS: dict[str, Callable[[Any], object]] = {
     "string": lambda value: isinstance(value, str),
     "boolean": lambda value: isinstance(value, bool),
     "name": _is_name,
+    "updateName": lambda value: isinstance(value, str) and re.fullmatch(r"[A-Za-z0-9_-]{1,100}", value),
     "number": lambda text: _NUMBER_PATTERN.fullmatch(text.rstrip(" ")) and _read_limit(text) is not None,
     "digit": re.compile("[0-9]").fullmatch,
     "column": re.compile("[^?$, ]*").fullmatch,

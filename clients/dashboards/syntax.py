@@ -44,7 +44,7 @@ def find_syntax_errors(dashboard: Dashboard, prefixes: Mapping[str, str] | None)
         yield from check(subject, "history.keyQuery", tile.get("history", {}).get("keyQuery"), names)
         if "action" in tile:
             row_names = names.union(scan_variables(tile["sparql"]).variable_names())
-            yield from check(subject, "action.update", tile["action"]["update"], row_names, update=True)
+            yield from check(subject, "action.update", tile["action"].get("update"), row_names, update=True)
 
 
 def _find_error(text: str, prefixes: Mapping[str, str] | None, *, update: bool) -> str | None:

@@ -4,7 +4,7 @@
 import { formatNumber } from "../ui/format.js";
 import { client } from "./client.js";
 import { ConnectionError, awaitNetwork } from "./connection_error.js";
-import { describePasswordProxy } from "./login_requests.js";
+import { describePasswordProxy, fetchJson } from "./login_requests.js";
 import { authorizationHeader, session } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
 
@@ -42,8 +42,20 @@ export async function selectRows(sparql, signal = undefined) {
  * The broker applies updates with the same `key` only once. An error has `mayBeApplied`, and if the update would add
  * violations, their `results`.
  */
-export async function sendUpdate(sparql, parameters = {}, key = undefined) {
-  const { added, removed, notifications } = await client.update(sparql, { parameters, key }).catch(error => {
+export const sendUpdate = (sparql, parameters = {}, key = undefined) =>
+  describeUpdate(client.update(sparql, { parameters, key }));
+
+/** Run a named update of the broker, like `sendUpdate`. */
+export const runNamedUpdate = (name, values, key) => describeUpdate(client.run(name, values, { key }));
+
+/** Return the names of the values that a named update takes. */
+export async function fetchUpdateVariables(name) {
+  const url = `${paths.namedUpdates}/${encodeURIComponent(name)}`;
+  return (await fetchJson(url, { headers: authorizationHeader() })).variables;
+}
+
+async function describeUpdate(receipt) {
+  const { added, removed, notifications } = await receipt.catch(error => {
     const { description = error.message, status, results, mayBeApplied } = error;
     throw Object.assign(new (status === 0 ? ConnectionError : Error)(description), { status, results, mayBeApplied });
   });

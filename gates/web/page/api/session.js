@@ -25,8 +25,8 @@ const NOBODY = "nobody"; // who has authenticated an anonymous caller
 const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
 
 /**
- * The current { name, authenticatedBy, token, hasSession, scopes, role, writableGraphs, streams }, or null. A missing
- * right means no known limit.
+ * The current { name, authenticatedBy, token, hasSession, scopes, role, writableGraphs, runnableUpdates, streams },
+ * or null. A missing right means no known limit.
  */
 let login = null;
 let hasEnded = false;
@@ -69,6 +69,8 @@ export const currentToken = () => login?.token;
 export const may = scope => login?.scopes?.includes(scope) ?? true;
 /** Return whether the client may change a graph, in the same way. The default graph is "". */
 export const mayWriteGraph = iri => may("update") && (login?.writableGraphs?.includes(iri) ?? true);
+/** Return whether the client may run a named update without the scope "update", in the same way. */
+export const mayRun = name => login?.runnableUpdates?.includes(name) ?? true;
 /** Return whether the client may consume any stream, in the same way. */
 export const mayConsumeStreams = () => may("subscribe") && invitedRole() === null && login?.streams?.length !== 0;
 
@@ -150,7 +152,7 @@ async function fetchIdentity(token = null) {
   const identity = await fetchJson(paths.whoami, { headers: createHeader(token) });
   const { name, authenticated_by: authenticatedBy, scopes, writable_graphs: writableGraphs, streams } = identity;
   if (authenticatedBy === NOBODY && !scopes.includes("query")) throw createLoginError(); // no view would work
-  return { name, authenticatedBy, scopes, writableGraphs, streams };
+  return { name, authenticatedBy, scopes, writableGraphs, runnableUpdates: identity.runnable_updates, streams };
 }
 
 /** Ask the broker whether the login still holds, and follow any change of the user or the rights. */
@@ -225,10 +227,12 @@ function scheduleRenewal(delayMs) {
   renewalTimer = setTimeout(() => mayGetToken() && renew(), Math.min(delayMs, MAX_TIMER_MS));
 }
 
-function useGrant({ access_token: token, client_id: name, scope, role, writable_graphs: writableGraphs, expires_in }) {
+function useGrant(grant) {
+  const { access_token: token, client_id: name, scope, role, expires_in } = grant;
+  const { writable_graphs: writableGraphs, runnable_updates: runnableUpdates } = grant;
   scheduleRenewal(expires_in * 1000 * RENEWAL_FRACTION);
   const scopes = scope.split(" ");
-  useLogin({ name, authenticatedBy: "broker", token, hasSession: true, scopes, role, writableGraphs });
+  useLogin({ name, authenticatedBy: "broker", token, hasSession: true, scopes, role, writableGraphs, runnableUpdates });
 }
 
 function post(action, fields = {}) {

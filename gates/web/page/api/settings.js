@@ -16,6 +16,7 @@ export const paths = Object.freeze({
   token: resolve(settings.token),
   session: resolve(settings.session), // empty if the broker issues no tokens
   graphs: resolve(settings.graphs),
+  namedUpdates: resolve("/updates"),
   health: resolve("/health"),
   whoami: resolve("/whoami"),
   prefixes: resolve("/prefixes"),

@@ -53,13 +53,24 @@ export function bindUpdate(sparql, columns, row, selection) {
   if (escapeSequence) throw new Error(`The update hides a character as ${escapeSequence}. Write the character itself.`);
   const names = findVariables(sparql);
   if (!names.some(name => columns.includes(name))) throw new Error("The update uses none of the row's columns.");
+  return bindTerms(sparql, [...collectRowTerms(names, columns, row, selection)], selection.range);
+}
+
+/** Return the values for a named update, as an object of terms. The broker refuses a call that lacks one. */
+export function selectValues(names, columns, row, selection) {
+  const terms = collectRowTerms(names, columns, row, selection);
+  return Object.fromEntries(names.filter(name => terms.has(name)).map(name => [name, terms.get(name)]));
+}
+
+/** Return the terms of a row and a selection. Throw if one of `names` is among them, but has no usable value. */
+function collectRowTerms(names, columns, row, selection) {
   const terms = new Map([...listTerms(selection), ...columns.map(name => [name, row[name]])]);
   for (const name of names.filter(candidate => terms.has(candidate))) {
     if (!terms.get(name)) throw new Error(`The update needs ?${name}, which has no value here.`);
     if (!isNameable(terms.get(name)))
       throw new Error(`The update needs ?${name}, which is a blank node or an invalid IRI here.`);
   }
-  return bindTerms(sparql, [...terms], selection.range);
+  return terms;
 }
 
 function listTerms({ range, terms }) {

@@ -25,6 +25,7 @@ const TYPE_TESTS = {
   string: value => typeof value === "string",
   boolean: value => typeof value === "boolean",
   name: value => isText(value) && /^\p{L}[\p{L}\d_]*$/u.test(value),
+  updateName: value => typeof value === "string" && /^[\w-]{1,100}$/.test(value),
   number: value => readLimit(value) !== null && /^ *$/.test(value.replace(NUMBER, "")),
   digit: value => /^\d$/.test(value),
   column: value => !/[?$, ]/.test(value),
@@ -154,6 +155,8 @@ class Check {
     if (hasHistory && (item.sparql !== undefined || !["chart", "number"].includes(tile.view)))
       this.fail('a tile with "history" is a chart or a number, and has no "sparql"');
     if (tile.action && tile.view !== "table") this.fail('only a table can have an "action"');
+    if (tile.action && (item.action.update === undefined) === (item.action.run === undefined))
+      this.fail('an "action" needs either "update" or "run"');
     const [lower, upper] = [tile.options?.warnBelow, tile.options?.warnAbove].map(text => readLimit(text ?? ""));
     if (lower !== null && upper !== null && lower > upper) this.fail("the lower limit is above the upper limit");
     return tile;

@@ -1,7 +1,7 @@
 // The format of a dashboard, which is the same in the broker, in localStorage, in an exported file and in a link:
 //
 //   { "version": 1, "title": "Office", "range": "PT24H", "variables": [{ "name", "title", "sparql", "all" }, ...],
-//     "tiles": [{ "title", "sparql", "view", "options", "action": { "title", "update" }, "width", "height" }, ...] }
+//     "tiles": [{ "title", "sparql", "view", "options", "action": { "title", "update" or "run" }, "width", "height" }, ...] }
 //
 // In place of "sparql", a chart or a number can have "history": { "name", "keys": { variable: [term, ...] },
 // "keyQuery", "range", "aggregate", "every", "combine" }, with terms in N-Triples, and a range as in

@@ -17,7 +17,7 @@ import { ResultsDisplay } from "../results/results_display.js";
 import { csvLine, resultsToCsv } from "../ui/download.js";
 import { bindQuery, isNameable } from "./bindings.js";
 import { Retrier } from "./retrier.js";
-import { RowAction } from "./row_action.js";
+import { createRowAction } from "./row_action.js";
 
 const UNUSED_KEY = "<urn:triplewire:empty-list>"; // selects nothing, for a variable without a value
 const INTERVAL_PIXELS = { line: 3, bar: 16 }; // the least width of an interval that the page chooses
@@ -74,7 +74,7 @@ class QueryContent extends BoundQuery {
   constructor(definition, onChange) {
     const { title, sparql, view, options, action } = definition;
     super(sparql, onChange);
-    const rowAction = action && new RowAction(definition, this.results, () => this.selection);
+    const rowAction = action && createRowAction(definition, this.results, () => this.selection);
     this.display = new ResultsDisplay(this.results, title, { isCompact: true, rowAction });
     this.display.setView(view, options);
   }

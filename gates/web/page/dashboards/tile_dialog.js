@@ -102,12 +102,14 @@ export async function editTile(heading, definition, onSave, hint = "") {
     historyFields.checkKeyQuery(sparql, columns, aggregateFields.read()),
   );
   const buttonText = el("input", { value: definition.action?.title, autocomplete: "off", placeholder: "Acknowledge" });
+  const updateName = el("input", { value: definition.action?.run, autocomplete: "off", pattern: "[\\w\\-]{1,100}" });
   const actionFields = createSection(
     "Button in each row",
     Boolean(definition.action),
     field("Button text", buttonText),
     el("p", { class: "muted" }, "The button runs this update. A column's variable stands for the row's value."),
     updateEditor.element,
+    field("Or the name of an update in the broker's settings", updateName),
   );
   const keyQueryFields = createSection(
     "Select the keys with a query",
@@ -154,11 +156,12 @@ export async function editTile(heading, definition, onSave, hint = "") {
   });
   view.addEventListener("change", showFields);
   const readAction = () => {
-    const [text, update] = [buttonText.value.trim(), updateEditor.text];
-    if (actionFields.hidden || !(text || update.trim())) return null;
-    if (!text || !update.trim())
+    const [text, update, run] = [buttonText.value.trim(), updateEditor.text, updateName.value];
+    if (actionFields.hidden || !(text || update.trim() || run)) return null;
+    if (!text || !(update.trim() || run))
       throw new Error("A button needs both a text and an update. For no button, clear both.");
-    return { title: text, update };
+    if (update.trim() && run) throw new Error("A button has either an update or the name of one. Clear the other.");
+    return run ? { title: text, run } : { title: text, update };
   };
   const readContent = () => {
     if (!isHistory) {

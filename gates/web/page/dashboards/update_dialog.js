@@ -67,12 +67,34 @@ export async function confirmChanges({ title, changes, rowValues }) {
   return { isConfirmed, wantsUpdate };
 }
 
-/** Describe a change. The names come from IRIs, because other users can choose labels. */
+/** Ask whether to run a named update with `values`, which are terms. Return { isConfirmed, isRemembered }. */
+export async function confirmCall({ title, name, values, rowValues, mayRemember }) {
+  const renderValue = ([variable, term]) => el("li", {}, `${variable}: `, renderName(term));
+  const list = el("ul", { class: "row-changes muted" }, ...Object.entries(values).map(renderValue));
+  const checkbox = el("input", { type: "checkbox" });
+  const answer = confirmDialog({
+    title: `${title}?`,
+    content: [
+      renderRowValues(rowValues),
+      el("p", { class: "muted" }, "Runs the broker's update ", el("strong", {}, name), " in your name."),
+      list,
+      mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
+    ],
+    action: "Confirm",
+  });
+  ignoreRepeatedClicks(list.closest("form"));
+  const isConfirmed = await answer;
+  return { isConfirmed, isRemembered: isConfirmed && checkbox.checked };
+}
+
+/** Render the short name of a term. It comes from the IRI, because other users can choose labels. */
+function renderName(term) {
+  const name = term.type === "uri" ? shortName(term.value) : plainValue(term);
+  return el("bdi", { title: plainValue(term) }, revealCharacters(limitText(name)));
+}
+
+/** Describe a change. */
 function renderChange({ isRemoval, subject, property, value }) {
-  const renderName = term => {
-    const name = term.type === "uri" ? shortName(term.value) : plainValue(term);
-    return el("bdi", { title: plainValue(term) }, revealCharacters(limitText(name)));
-  };
   const statement = el("strong", {}, renderName(property), ...(value ? [": ", renderName(value)] : []));
   const [verb, preposition] = isRemoval ? ["Removes ", " from "] : ["Adds ", " to "];
   return el("li", {}, verb, statement, preposition, renderName(subject));

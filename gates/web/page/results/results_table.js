@@ -15,14 +15,15 @@ const MAX_ROWS_SORTED_BY_LABEL = 1500; // more rows are sorted by their IRIs
 const FLASH_MS = 800;
 const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warning-soft)", "transparent"] };
 
-const renderActionHeading = () =>
-  el("th", { scope: "col", class: "action-heading needs-update" }, el("span", { class: "visually-hidden" }, "Action"));
+const renderActionHeading = ({ rightClass }) =>
+  el("th", { scope: "col", class: `action-heading ${rightClass}` }, el("span", { class: "visually-hidden" }, "Action"));
 
 /** Table of the entries of a QueryResults' bag. */
 export class ResultsTable {
   /**
    * @param onSort Called after the user has changed the order of the bag.
-   * @param rowAction If given, a last column has the result of its `renderButton(entry)`.
+   * @param rowAction If given, a last column has the result of its `renderButton(entry)`. Its heading has the
+   *   action's `rightClass`.
    */
   constructor(results, label, onSort, rowAction = null) {
     this.rowAction = rowAction;
@@ -82,7 +83,7 @@ export class ResultsTable {
     if (layout !== this.layout) {
       this.stackedRows?.reset();
       this.grid.setColumns(this.columnNames, order, numericNames, this.tileColumns?.getTitle);
-      if (this.rowAction) this.grid.headerRow.append(renderActionHeading());
+      if (this.rowAction) this.grid.headerRow.append(renderActionHeading(this.rowAction));
     }
     this.layout = layout;
     this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);
