@@ -101,6 +101,7 @@ nav:
       - use/python.md
       - use/javascript.md
       - use/react.md
+      - use/named-updates.md
       - use/fastapi.md
       - use/agents.md
   - Operate:

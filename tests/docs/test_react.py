@@ -94,7 +94,9 @@ def test_editor_behaves_as_the_page_describes(tutorial):
         click_button(page, "Log out")
         log_in(page, "bob", bob_secret)
         rename(page, "Sound", "Silence")
-        expect(page.get_by_role("alert")).to_contain_text("403")
+        expect(page.get_by_role("alert")).to_contain_text("not saved")
+        rename(page, "Magnetism", "Magnets")
+        expect_labels(page, "Luce (it)", "Magnets (en)", "Optics (en)", "Sound (en)")
 
 
 def check_search(page):
