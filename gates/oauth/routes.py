@@ -12,7 +12,7 @@ from fastapi import APIRouter, Request, Response
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import GRANTABLE_SCOPES, Scope
 from triplewire.broker.security.clients import RegisteredClient
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.wire.address_proof import ADDRESS_URL_PATH
@@ -163,7 +163,7 @@ def build_metadata_document(paths: PathsConfig, issuer: str, base_url: str = "")
         "jwks_uri": base + paths.keys,
         "grant_types_supported": [CLIENT_CREDENTIALS_GRANT_TYPE],
         "response_types_supported": [],  # there is no authorization endpoint
-        "scopes_supported": sorted(scope.value for scope in Scope),
+        "scopes_supported": sorted(scope.value for scope in GRANTABLE_SCOPES),
     }
 
 

@@ -51,6 +51,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/explain/removals",
         "/import/preview",
         "/inputs/{name}",
+        "/updates/{name}",
         "/echo",
         "/whoami",
         "/prefixes",
