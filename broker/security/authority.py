@@ -38,9 +38,9 @@ class Authority(Authenticator, Protocol):
         """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
     def get_anonymous_access(self, address: str | None) -> Access | None:
-        """Return the permissions of a caller at `address` that has sent no login, or None if it needs one.
+        """Return the permissions of a caller at `address` that has sent no login, or None to leave that to the token.
 
-        `verify_token` refuses such a caller in any case, so a gate is closed to it unless the gate asks here.
+        With authentication, `verify_token` refuses such a caller, so a gate is closed to it unless the gate asks here.
         """
 
 
@@ -77,8 +77,8 @@ class AllowAllAuthority:
         return UNRESTRICTED_ACCESS
 
     def get_anonymous_access(self, address: str | None) -> Access | None:
-        """Return the same access as for a token."""
-        return self.get_cached_token_access("")
+        """Return None, because `verify_token` admits a caller without a token too."""
+        return None
 
     def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` unchanged, because open access never expires."""

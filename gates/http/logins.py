@@ -93,7 +93,7 @@ class HttpLogins:
         authority, passwords = self._authority, self._passwords
         header = request.header("authorization")
         if header is None and _may_be_anonymous(request, admitted):
-            return authority.get_anonymous_access
+            return lambda address: authority.get_anonymous_access(address) or authority.get_cached_token_access("")
         if header is not None and passwords is not None and is_basic_auth(header):
             self._check_password_is_admitted(request, admitted)
             return lambda _: passwords.get_cached_access(header)

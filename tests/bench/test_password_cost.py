@@ -10,6 +10,7 @@ import os
 import statistics
 
 import psutil
+import pytest
 from support.benchmarks import BenchmarkTable
 from support.raw import RawHttpConnection
 from support.secured import SecuredBroker
@@ -36,6 +37,7 @@ def measure_cpu_us(process, connection, kind, login):
     return (sum(process.cpu_times()[:2]) - started_s) / REQUESTS * 1e6
 
 
+@pytest.mark.timeout(900)
 def test_reports_cpu_time_of_basic_authentication_against_a_token(tmp_path):
     table = BenchmarkTable(
         f"CPU us of the broker for a request, medians of {ROUNDS} rounds of {REQUESTS:,}",
