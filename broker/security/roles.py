@@ -50,7 +50,7 @@ def format_audience(audience: str, role: Role | None, scopes: frozenset[Scope] |
     """Return the `aud` claim of a token for a role, or for an ordinary client if `role` is None."""
     if role is not None:
         return f"{audience}#{role.value}"
-    return f"{audience}#{Scope.RUN.value}" if scopes == {Scope.RUN} else audience
+    return f"{audience}#{Scope.RUN.value}" if scopes == frozenset({Scope.RUN}) else audience
 
 
 def find_role(audience: str, claim: object) -> Role | None:

@@ -12,7 +12,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
 from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
 from triplewire.broker.model import Update
-from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights
+from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
@@ -52,7 +52,8 @@ class NamedUpdate:
             raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
         self._read_graph_variables = usage.read_variables - {self._caller_variable}
         self._written_graph_variables = usage.written_variables - {self._caller_variable}
-        self._deletes = usage.deletes
+        self._deleting_variables = usage.deleting_variables
+        self._graphs_with_deletions = usage.graphs_with_deletions
         self._binder = UpdateBinder(*self.configured)
 
     @property
@@ -78,8 +79,10 @@ class NamedUpdate:
         is_trusted = rights.may_run(self._name)
         if is_trusted:
             self._check_chosen_graphs(values, rights)
-            # An update that only inserts stays an append, which cannot make retention or a history drop anything.
-            rights = _extend_rights(rights.readable_graphs, None if self._deletes else rights.writable_graphs)
+            graphs = self._graphs_with_deletions
+            if self._caller_variable in self._deleting_variables:
+                graphs = unite_names(graphs, frozenset({callers.identify(access)}))
+            rights = _extend_rights(rights.readable_graphs, rights.writable_graphs, graphs)
         return Update(update.sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=is_trusted)
 
     def _read_values(self, members: Mapping[str, Any]) -> dict[str, object]:
@@ -102,8 +105,8 @@ class NamedUpdate:
         for name in self._read_graph_variables:
             if not rights.may_read(graph := self._resolve_graph(name, values[name])):
                 raise Forbidden(f"?{name}: this client may not read the graph <{graph:.200}>")
-        may_change = rights.may_write if self._deletes else rights.may_append
         for name in self._written_graph_variables:
+            may_change = rights.may_write if name in self._deleting_variables else rights.may_append
             if not may_change(graph := self._resolve_graph(name, values[name])):
                 raise Forbidden(f"?{name}: this client may not write the graph <{graph:.200}>")
 
@@ -117,8 +120,9 @@ class NamedUpdate:
 
 
 @lru_cache(maxsize=256)
-def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet) -> Rights:
-    rights = Rights(readable_graphs, None, writable_graphs)
+def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet, graphs_with_deletions: GraphSet) -> Rights:
+    """Return a trusted update's rights. Where it only inserts, it cannot make retention or a history drop data."""
+    rights = Rights(readable_graphs, None, unite_names(writable_graphs, graphs_with_deletions))
     return ALL_RIGHTS if rights == ALL_RIGHTS else rights
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.config import SparqlConfig
+from triplewire.broker.rights import GraphSet, graph_name_for_rights
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.parser import parse_group_pattern
 from triplewire.broker.sparql.texts import parse_named_node
@@ -15,13 +16,14 @@ from triplewire.broker.update.operations import (
     ClearOperation,
     CreateOperation,
     GraphTransferOperation,
+    GraphWildcard,
     InsertOrDeleteDataOperation,
     LoadOperation,
     ModifyOperation,
     Operation,
     parse_operations,
 )
-from triplewire.broker.update.templates import TemplateVariable
+from triplewire.broker.update.templates import QuadTemplate, TemplateVariable
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate
 from triplewire.jsap.variable_scan import VariableRole, VariableScanResult, scan_variables
 
@@ -29,11 +31,19 @@ _MARKER_PREFIX = f"{placeholders.IRI_NAMESPACE}value:"
 
 
 class GraphUsage(NamedTuple):
-    """The variables whose values name the graphs that an update reads and changes, and whether it can delete."""
+    """How an update uses graphs.
+
+    Attributes:
+        read_variables: The variables whose values name graphs that it reads.
+        written_variables: Those whose values name graphs that it changes.
+        deleting_variables: Those whose values name graphs from which it deletes.
+        graphs_with_deletions: The graphs from which it deletes, as far as the text names them.
+    """
 
     read_variables: frozenset[str]
     written_variables: frozenset[str]
-    deletes: bool
+    deleting_variables: frozenset[str]
+    graphs_with_deletions: GraphSet
 
 
 def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphUsage:
@@ -60,18 +70,10 @@ def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphUsage
             _check_minus_patterns(operation.where_text)
         read.update(_select_value_names(_list_read_graphs(operation)))
         written.update(_select_value_names(_list_written_graphs(operation)))
-    return GraphUsage(frozenset(read), frozenset(written), any(map(_deletes, operations)))
-
-
-def _deletes(operation: Operation) -> bool:
-    match operation:
-        case InsertOrDeleteDataOperation():
-            return not operation.is_insert
-        case ModifyOperation():
-            return operation.delete_template is not None
-        case GraphTransferOperation():
-            return operation.sparql_keyword != "ADD"
-    return isinstance(operation, ClearOperation)
+    graphs = [graph for operation in operations for graph in _list_graphs_with_deletions(operation)]
+    return GraphUsage(
+        frozenset(read), frozenset(written), frozenset(_select_value_names(graphs)), _select_fixed_names(graphs)
+    )
 
 
 def _is_address(scan: VariableScanResult, index: int) -> bool:
@@ -112,6 +114,27 @@ def _list_written_graphs(operation: Operation) -> list[object]:
             return [operation.graph]
         case GraphTransferOperation():
             return [operation.target, operation.source] if operation.sparql_keyword == "MOVE" else [operation.target]
+
+
+def _list_graphs_with_deletions(operation: Operation) -> list[object]:
+    match operation:
+        case InsertOrDeleteDataOperation(is_insert=False, quad_template=template):
+            return [graph for *_, graph in template.quads]
+        case ModifyOperation(delete_template=QuadTemplate(quads=quads)):
+            default_graph = operation.with_graph or DefaultGraph()
+            return [default_graph if isinstance(graph, DefaultGraph) else graph for *_, graph in quads]
+        case ClearOperation():
+            return [operation.target_graph]
+        case GraphTransferOperation(sparql_keyword="COPY" | "MOVE"):
+            return _list_written_graphs(operation)
+    return []
+
+
+def _select_fixed_names(graphs: list[object]) -> GraphSet:
+    if any(isinstance(graph, GraphWildcard) for graph in graphs):
+        return None
+    names = (graph_name_for_rights(graph) for graph in graphs if isinstance(graph, NamedNode | DefaultGraph))
+    return frozenset(name for name in names if not name.startswith(_MARKER_PREFIX))
 
 
 def _select_value_names(graphs: Iterable[object]) -> Iterator[str]:

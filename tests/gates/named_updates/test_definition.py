@@ -11,6 +11,7 @@ from support.stores import embedded
 from triplewire.broker.config import Config, load
 from triplewire.broker.errors import ConfigError, Forbidden, MalformedRequest, NotFound
 from triplewire.broker.model import Update
+from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
 from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.broker.security.anonymous import AnonymousAccess
 from triplewire.gates.named_updates.definition import NamedUpdate
@@ -163,10 +164,24 @@ def test_value_names_only_a_graph_that_the_caller_may_write(define):
         registry.bind("u", '{"g": ":log"}', access)
 
 
-@pytest.mark.parametrize(("text", "may_write"), [("INSERT DATA { :s :p 1 }", False), ("DELETE DATA { :s :p 1 }", True)])
-def test_update_that_only_inserts_is_an_append_for_retention_and_histories(define, text, may_write):
-    rights = define(text).bind("u", "{}", RUNNER).rights
-    assert (rights.may_append(""), rights.may_write(""), rights.may_read("")) == (True, may_write, False)
+@pytest.mark.parametrize(
+    ("text", "graphs"),
+    [
+        ("INSERT DATA { ?me :p 1 } ; ADD :g TO :h", set()),
+        ("DELETE DATA { ?me :p 1 GRAPH :g { :s :p 1 } }", {"", "urn:x:g"}),
+        ("WITH :g DELETE { ?me :p 1 } INSERT { GRAPH :h { ?me :p 1 } } WHERE {}", {"urn:x:g"}),
+        ("DELETE WHERE { GRAPH ?me { ?s ?p ?o } } ; MOVE DEFAULT TO :h", {ANN[1:-1], "", "urn:x:h"}),
+        ("CLEAR NAMED ; CREATE GRAPH ?me", None),
+    ],
+)
+def test_update_may_write_only_where_its_text_deletes(define, text, graphs):
+    assert define(text, caller="me").bind("u", "{}", RUNNER).rights.writable_graphs == graphs
+
+
+def test_forwarded_call_stays_trusted(define):
+    update = define("DELETE WHERE { GRAPH :hidden { ?s ?p ?o } }").bind("u", "{}", RUNNER)
+    assert update.is_trusted
+    assert decode_restricted_write(encode_restricted_write(update).decode()) == update
 
 
 def test_anonymous_caller_needs_the_right_to_run_even_with_the_scope_update(define):

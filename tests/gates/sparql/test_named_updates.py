@@ -25,6 +25,10 @@ update = """DELETE { GRAPH :board { ?card :position ?old } } INSERT { GRAPH :boa
 types = {card = "iri", to = "xsd:integer"}
 caller = "me"
 
+[updates.log]
+update = "DELETE WHERE { GRAPH :board { ?card :note ?old } } ; INSERT DATA { GRAPH :log { ?card :at ?at } }"
+types = {card = "iri", at = "xsd:dateTime"}
+
 [updates.vote]
 update = "INSERT DATA { GRAPH :log { [] :votesFor ?card } }"
 types = {card = "iri"}
@@ -50,7 +54,7 @@ groups = ["board"]
 [anonymous]
 run = ["add", "vote"]
 [clients.blind]
-run = ["add", "move", "fail"]
+run = ["add", "move", "fail", "log"]
 """
 _numbers = itertools.count()
 
@@ -60,7 +64,8 @@ def broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("named")
     (folder / "shapes.ttl").write_text(SHAPES)
     validation = '[validation]\nshapes = ["shapes.ttl"]\ngraphs = ["urn:x:board"]\nrefuse = true\n'
-    (folder / "broker.toml").write_text(PREFIXES + validation + UPDATES)
+    retention = '[retention.log]\ntime_property = "urn:x:at"\nmax_age = "P1D"\n'
+    (folder / "broker.toml").write_text(PREFIXES + validation + retention + UPDATES)
     with SecuredBroker(folder, permissions=PERMISSIONS + RUNNERS, config=folder / "broker.toml") as started:
         yield started
 
@@ -151,6 +156,13 @@ def test_validation_refuses_a_call_and_names_the_readable_violation(broker, card
     run(broker.http, ann, "add", card=card)
     refused = run(broker.http, ann, "move", card=card, to=101)
     assert (refused.status_code, card in refused.text) == (422, True)
+
+
+def test_call_cannot_make_stored_triples_expire_in_a_graph_to_which_it_only_adds(broker, card):
+    blind = broker.headers("blind")
+    run(broker.http, blind, "add", card=card)
+    assert run(broker.http, blind, "log", card=card, at="2000-01-01T00:00:00Z").status_code == 403
+    assert run(broker.http, blind, "log", card=f"{card}-new", at="2000-01-01T00:00:00Z").status_code == 200
 
 
 def test_key_belongs_to_one_call_on_every_path(broker, card):
