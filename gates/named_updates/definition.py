@@ -71,19 +71,20 @@ class NamedUpdate:
         values = self._read_values(parse_values(values_text))
         if self._caller_variable:
             values[self._caller_variable] = f"<{callers.identify(access)}>"
-        try:
-            update = self._binder.bind(values)
-        except ValueError as error:
-            raise MalformedRequest(f"{error!s:.500}") from error
         rights = access.rights
         is_trusted = rights.may_run(self._name)
         if is_trusted:
-            self._check_chosen_graphs(values, rights)
             graphs = self._graphs_with_deletions
             if self._caller_variable in self._deleting_variables:
                 graphs = unite_names(graphs, frozenset({callers.identify(access)}))
             rights = _extend_rights(rights.readable_graphs, rights.writable_graphs, graphs)
-        return Update(update.sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=is_trusted)
+        try:
+            update = self._binder.bind(values, rights, is_trusted=is_trusted)
+        except ValueError as error:
+            raise MalformedRequest(f"{error!s:.500}") from error
+        if is_trusted and (self._read_graph_variables or self._written_graph_variables):
+            self._check_chosen_graphs(values, access.rights)
+        return update
 
     def _read_values(self, members: Mapping[str, Any]) -> dict[str, object]:
         for name in members:

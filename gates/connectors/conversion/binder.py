@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Update
+from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.jsap.profile import Profile
 
 from .prepared_template import PreparedTemplate
@@ -22,12 +24,12 @@ class UpdateBinder:
         with suppress(ValueError):
             self._prepared_template = PreparedTemplate(profile, update_id)
 
-    def bind(self, values: Mapping[str, object]) -> Update:
+    def bind(self, values: Mapping[str, object], rights: Rights = ALL_RIGHTS, *, is_trusted: bool = False) -> Update:
         """Build the update from a value or None for each variable. Raise ValueError, which names an invalid one."""
         if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
-            return Update(text)
+            return Update(text, (), (), rights, is_trusted=is_trusted)
         try:
-            return self._profile.update(self._update_id, values)
+            return replace(self._profile.update(self._update_id, values), rights=rights, is_trusted=is_trusted)
         except ProfileError as error:
             variable = error.path.partition(".forcedBindings.")[2]
             prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
