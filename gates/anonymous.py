@@ -1,4 +1,4 @@
-"""What the SPARQL of a caller without a login may not do, whatever its rights on graphs."""
+"""Restrictions on the SPARQL of anonymous callers, which apply regardless of their rights on graphs."""
 
 from __future__ import annotations
 

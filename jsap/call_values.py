@@ -1,4 +1,4 @@
-"""Python values as the JSON object with which a client runs an update that the broker holds."""
+"""Encoding of Python values as the JSON object that a client sends to run a named update."""
 
 from __future__ import annotations
 

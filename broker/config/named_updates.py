@@ -1,4 +1,4 @@
-"""The settings of named updates. Their texts are checked where they are read."""
+"""The settings of named updates. `gates/named_updates` checks their SPARQL."""
 
 from dataclasses import dataclass, field
 

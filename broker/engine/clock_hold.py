@@ -1,8 +1,8 @@
 """Holding NOW() for the broker's own subscriptions, while its inputs catch up after a start.
 
-The dataset is then as old as the last stop, and its timestamps must not be compared with the present. So the clocks of
-triggers, outputs and the like begin at the time of that stop, and stay there until the hold ends. They then advance as
-after any delay: only the net change is notified. Writes are notified as always.
+After a start, the dataset is as old as the last stop, and its timestamps must not be compared with the present. So the
+clocks of triggers, outputs and the like begin at the time of that stop, and stay there until the hold ends. They then
+advance as after any delay: only the net change is notified. Changes from writes are notified as usual.
 
 Clients get the present time, and therefore never share a clock with these subscriptions (`Query.has_own_clock`).
 `broker/server/catch_up.py` decides when a hold begins and ends.
@@ -20,7 +20,7 @@ class ClockHold:
     """The clocks of the broker's own subscriptions. The event loop begins and ends a hold, and the core does the rest.
 
     Attributes:
-        held_time: The times of the hold, or None if there is none.
+        held_time: The held value of NOW() and the start of the hold, or None outside a hold.
         needs_release: Whether a hold has ended, and the core has yet to call `release_clocks`.
     """
 
@@ -60,7 +60,7 @@ class ClockHold:
             group.query_clock.hold(held_time)
 
     def add_group(self, group: QueryGroup, query: Query) -> None:
-        """Track a group that has got its first subscription."""
+        """Track a group that has received its first subscription."""
         if query.has_own_clock and group.query_clock is not None:
             self._groups.add(group)
             if self.held_time is None:  # the hold may have ended while the group was loading its results
@@ -71,7 +71,7 @@ class ClockHold:
         self._groups.discard(group)
 
     def release_early(self, group: QueryGroup) -> None:
-        """End the hold of one group. Its queries are not held in another group either, or their time would go back."""
+        """End the hold of one group, and exempt its queries in later groups, so that their time cannot go back."""
         assert group.query_clock is not None
         self._exempt_queries.update(subscription.query for subscription in group.subscriptions)
         group.query_clock.release()

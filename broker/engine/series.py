@@ -5,9 +5,10 @@ updates share only the handover between the threads, and the wait for the disk o
 
 A series ends early in three cases, and its sender then submits the rest again:
 
-- An update is not written. The sender must deal with it first, because a later idempotency key would stand for its key.
-- The series has had the core for `MAX_SERIES_S`, so other clients get their turn, or has reached its maximum length.
-- The event loop has more to do than to send notifications.
+- An update fails, or has an element that must match and does not. The sender must handle that update first, because a
+  later idempotency key would mark it as applied too.
+- The series has reached `MAX_SERIES_UPDATES`, or has run for `MAX_SERIES_S` and must let other clients have their turn.
+- An update leaves follow-up work for the event loop: replies to subscribe requests, or tasks to start.
 """
 
 from __future__ import annotations
@@ -36,11 +37,11 @@ MAX_SERIES_UPDATES = MAX_BUNDLE_UPDATES - 1
 
 @dataclass(slots=True)
 class UpdateSeries:
-    """The updates of a series, and what has become of them. The sender reads the outcome once the job has finished.
+    """The updates of a series, and their outcome. The sender reads the outcome once the job has finished.
 
     Attributes:
         results: The results of the first updates, all of which were applied now or earlier.
-        failure: The error of the next update, or its result if an element has matched nothing. It has changed nothing.
+        failure: The error of the next update, or its result if an element matched nothing. That update had no effect.
         last_duration_s: The time that the core has spent on the last update that it tried.
     """
 
@@ -58,7 +59,7 @@ class SeriesExecutor(Protocol):
         """Apply the first updates of a series, perhaps none, and record the outcome in `series`.
 
         Raises:
-            BrokerError: It is unknown which of the updates are applied.
+            BrokerError: It is unknown which of the updates were applied.
         """
 
 

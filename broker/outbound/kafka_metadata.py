@@ -1,6 +1,6 @@
-"""Asks Kafka for the ID and the partitions of a topic.
+"""Fetching the ID and the partitions of a Kafka topic.
 
-The ID tells a topic from an earlier one with the same name. Kafka has sent it since version 10 of the Metadata API
+The ID distinguishes a topic from an earlier one with the same name. It requires version 10 of the Metadata API
 (Kafka 2.8), which aiokafka does not implement.
 """
 
@@ -78,7 +78,7 @@ class _RequestV10(RequestStruct):  # type: ignore[misc]
 
 
 class _MetadataRequest(Request[MetadataRequest_v4 | _RequestV10]):  # type: ignore[misc]
-    """A request in the higher version that Kafka supports. Like any consumer's, it may create the topic."""
+    """A Metadata request in version 10 if Kafka supports it, or else 4. Like any consumer, it may create the topic."""
 
     API_KEY = 3
 

@@ -1,8 +1,8 @@
-"""Logins with a name and a secret at a follower, whose leader has the clients.
+"""Logins with a name and a secret at a follower, for clients that are registered at its leader.
 
-The follower has the leader check each new secret, and caches the result. It names the client's address, so wrong
-secrets count against that address and not against the follower's. From its first check on, the follower also keeps a
-request open, which the leader answers as soon as a client, a secret or the permissions change. The follower then
+The follower asks the leader to check each new secret, and caches the result. The request has the client's address, so
+wrong secrets count against that address and not against the follower's. From its first check on, the follower also
+long-polls the leader, which answers as soon as a client, a secret or the permissions change. The follower then
 empties its cache. While the leader is unreachable, a cached result lasts as long as a token would.
 """
 
@@ -95,14 +95,14 @@ class LeaderPasswordChecker:
         self._http = create_leader_client(config.follow, httpx.Timeout(_LEADER_TIMEOUT_S), auth)
         # Strangers must not use up the follower's quotas at the leader, so the follower limits them too.
         self._failed_attempts = FailedAttemptLimiter(config.security.attempts_per_minute)
-        self._free_checks = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
+        self._check_slots = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
         self._waiting_check_count = 0
         self._accepted_digests_by_name: dict[str, bytes] = {}
-        self._is_needed = asyncio.Event()
+        self._first_check_requested = asyncio.Event()
         self._is_watching = asyncio.Event()
 
     async def check_password(self, credentials: Credentials, address: str) -> PasswordLogin | None:
-        """Have the leader check a secret. Return its client, or None if it is wrong.
+        """Ask the leader to check the credentials. Return their client, or None if they are wrong.
 
         Raises:
             Overloaded: The address has failed too often, or the leader is unreachable.
@@ -110,11 +110,11 @@ class LeaderPasswordChecker:
         """
         if self._waiting_check_count >= _MAX_WAITING_CHECKS:
             raise TooManyRequests("too many concurrent logins; try again in a second")
-        self._is_needed.set()
+        self._first_check_requested.set()
         self._waiting_check_count += 1
         try:
-            async with asyncio.timeout(_LEADER_TIMEOUT_S), self._free_checks:
-                await self._is_watching.wait()  # or a change just after the check could go unnoticed
+            async with asyncio.timeout(_LEADER_TIMEOUT_S), self._check_slots:
+                await self._is_watching.wait()  # otherwise, a change just after the check could go unnoticed
                 return await self._check_within_limit(credentials, address)
         except (httpx.HTTPError, ClientError, TimeoutError, ValueError) as error:
             log.info("cannot ask the leader to check a secret: %s", format_reason(error))
@@ -125,7 +125,7 @@ class LeaderPasswordChecker:
     async def _check_within_limit(self, credentials: Credentials, address: str) -> PasswordLogin | None:
         name, secret = credentials[0]
         digest = hash_token(secret)
-        # As at the leader, a client whose secret was right is not locked out by its neighbors' failures.
+        # As at the leader, a client whose secret was right is not locked out by other failures from its address.
         was_accepted = self._accepted_digests_by_name.get(name) == digest
         if not was_accepted:
             self._failed_attempts.check_address_not_blocked(address)
@@ -162,7 +162,7 @@ class LeaderPasswordChecker:
 
     async def watch_changes(self, on_change: Callable[[], None]) -> None:
         """Call `on_change` whenever earlier checks may be outdated, until the task is canceled."""
-        await self._is_needed.wait()
+        await self._first_check_requested.wait()
         backoff = Backoff(max_s=_MAX_RETRY_DELAY_S)
         version = ""
         while True:

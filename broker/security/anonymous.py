@@ -13,8 +13,8 @@ from triplewire.broker.rights import Access, Scope
 from .sites import rate_limit_key
 
 BEARER_CHALLENGE = 'Bearer realm="triplewire"'
-# No client can register a name with these spaces.
-ANONYMOUS_SENDER_ID = "anonymous\N{NO-BREAK SPACE}callers"  # owns the idempotency keys of all of them
+# No client can register a name with a no-break space.
+ANONYMOUS_SENDER_ID = "anonymous\N{NO-BREAK SPACE}callers"  # owns all anonymous idempotency keys
 _CLIENT_ID_PREFIX = "anonymous\N{NO-BREAK SPACE}from\N{NO-BREAK SPACE}"
 
 
@@ -39,7 +39,7 @@ def format_anonymous_client_id(address: str | None) -> str:
 
 
 def is_anonymous_client_id(client_id: str) -> bool:
-    """Return whether `format_anonymous_client_id` has made a client ID."""
+    """Return whether a client ID comes from `format_anonymous_client_id`."""
     return client_id.startswith(_CLIENT_ID_PREFIX)
 
 

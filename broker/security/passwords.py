@@ -52,11 +52,11 @@ class PasswordAuthority:
         checker: Checks the secrets.
         issuer: The issuer of the clients that this broker vouches for to its followers.
         compute_access: Applies the permissions to the claims of a token.
-        config: The size of the cache, and the lifetime of its entries, which are those for tokens.
+        config: The settings for tokens, which also give the size of this cache and the lifetime of its entries.
         clock: The clock for that lifetime, in seconds.
 
     Attributes:
-        version: A text that changes whenever earlier checks may be outdated, also with a restart.
+        version: A random string that changes whenever earlier checks may be outdated, including at a restart.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class PasswordAuthority:
         self._is_closed = False
 
     def get_cached_access(self, header: str) -> Access | None:
-        """Return the access for an Authorization header that was verified earlier and is still right, or None."""
+        """Return the access for an Authorization header that was verified earlier and is still valid, or None."""
         key = hash_token(header)
         entry = self._cache.get(key)
         if entry is None or entry[1] <= self._clock():

@@ -1,9 +1,9 @@
-"""The time after a start or a takeover in which the inputs catch up, and the passing of time has no effect.
+"""The period after a start or a takeover in which the inputs catch up, while NOW() stands still for the broker.
 
 The broker's own subscriptions continue from the time that they had reached before (`broker/engine/clock_hold.py`).
 That time must not be too early, or an output would withdraw a row that it has sent, such as that of a dead sensor. A
 broker can be killed at any moment, so it saves a time that is slightly ahead whenever those subscriptions are active.
-A time that is slightly too late only concerns the deadlines of the first moments of the stop.
+A time that is slightly too late affects only the deadlines that fall just after the stop.
 
 During a hold, the saved time is the held one, so that a second start continues from there too.
 """
@@ -29,11 +29,11 @@ log = logging.getLogger("triplewire.broker.app")
 
 _POLL_INTERVAL_S = 0.05
 _SAVE_INTERVAL_S = 1.0
-_LEAD_NS = 2 * NS_PER_SECOND  # covers the interval and the duration of the next save
+_LEAD_NS = 2 * NS_PER_SECOND  # how far the saved time is ahead: enough for the next save to finish
 
 
 class CatchUp:
-    """The operator of a broker's `ClockHold`. It does nothing for a remote store, which has its own clock."""
+    """The controller of a broker's `ClockHold`. It does nothing for a remote store, which has its own clock."""
 
     def __init__(self, context: PartContext, applier: SettingsApplier) -> None:
         self._context = context
@@ -46,7 +46,7 @@ class CatchUp:
         self._checked_at_ns = 0
 
     def begin(self, config: Config) -> None:
-        """Begin a hold if messages may be waiting for an input. Call this before the own subscribers start."""
+        """Begin a hold if messages may be waiting for an input. Call this before triggers and outputs start."""
         if self._saved_clock is None or not _waits_for_inputs(config):
             return
         reached_s = self._saved_clock.reached_s
@@ -63,7 +63,7 @@ class CatchUp:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """End the hold when the inputs have caught up, and keep saving the time, during the block."""
+        """Run the background tasks that end the hold once the inputs have caught up, and that save the time."""
         context = self._context
         if self._saved_clock is not None:
             self._save = create_clock_saver(self._saved_clock, context.config, context.replication.cluster)
@@ -117,6 +117,6 @@ class CatchUp:
 
 
 def _waits_for_inputs(config: Config) -> bool:
-    """Check whether a broker has an input whose messages can wait at a server, and is to wait for that input."""
+    """Check whether catching up is enabled, and the broker has an input whose messages can queue up at a server."""
     has_sources = any(input_.kind not in {None, POST} for input_ in config.inputs.values())
     return has_sources and config.connectors.enabled and config.connectors.catch_up_s > 0

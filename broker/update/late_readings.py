@@ -11,7 +11,7 @@ from .reading_order import list_times
 
 
 def list_late_readings(delta: QuadDelta) -> list[LateReading]:
-    """Return the newest late reading for each subject and property whose stored time the update has left as it was."""
+    """Return the newest late reading for each subject and property whose stored time the update has not changed."""
     newest: dict[tuple[object, ...], tuple[datetime, datetime, QuadDelta]] = {}
     for reading in delta.displaced:
         stored_times = dict(list_times(quad for quad in reading.deleted if quad not in delta.deleted))

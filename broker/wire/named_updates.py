@@ -5,7 +5,7 @@
     POST /updates/NAME                     a JSON object with the values
     POST /update                           a form, or an entry of a bundle: run=NAME, and values=that object
 
-The clients use the second way, on which calls and other updates share one URL, one queue and their bundles.
+The client libraries use the second form, so that calls and other updates share one URL, one queue and the same bundles.
 """
 
 from triplewire.broker.model import Update
@@ -16,6 +16,6 @@ UNKNOWN_UPDATE_CODE = "unknown_update"
 
 
 def encode_operation(update: Update) -> dict[str, str]:
-    """Return the fields of a form, or of a bundle's entry, that have an update's text or its call."""
+    """Encode an update's text, or its call, as the fields of a form or of a bundle's entry."""
     call = update.call
     return {"update": update.sparql} if call is None else {"run": call.name, "values": call.values}

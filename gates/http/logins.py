@@ -1,4 +1,4 @@
-"""Who sends an HTTP request: a client with a token, a client with its name and secret, or an anonymous caller.
+"""Authentication of HTTP requests: clients with a token, clients with a name and secret, and anonymous callers.
 
 Every path admits tokens. A path admits the other two only if its route says so, which keeps a new path closed to them.
 Only a request without an Authorization header is anonymous, so a wrong login never falls back to public rights.
@@ -9,7 +9,7 @@ Passwords and browsers
 A browser answers a Basic challenge with a dialog, stores the password, and from then on adds it to the requests that
 any site makes it send. So a browser never gets that challenge here. It may have stored a password all the same, for
 example for a proxy. A browser's request with a password therefore counts only if it shows that it comes from the
-broker's own origin or a listed one. Forms, images, frames and links of other sites do not.
+broker's own origin or a listed one. Forms, images, frames and links of other sites fail that check.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from .asgi import GRANTED_AUTHORITY_SCOPE_KEY
 from .request import HttpRequest
 
 SECURE_URL_PATH_PREFIX = "/secure"
-_JENA_USER_AGENTS = ("ApacheJena", "Java-http-client")  # only some of its requests have its own name
+_JENA_USER_AGENTS = ("ApacheJena", "Java-http-client")  # Jena sends either, depending on the request
 
 # Takes the client's address. Returns None if the request needs `HttpLogins.authenticate`.
 CachedAccessLookup: TypeAlias = Callable[[str | None], Access | None]
@@ -85,10 +85,10 @@ class HttpLogins:
         return await authenticate(self._authority, request.bearer_token())
 
     def prepare_lookup(self, request: HttpRequest, admitted: Caller) -> CachedAccessLookup:
-        """Return a function that finds the sender of each request with this head, if that needs no waiting.
+        """Return a function that looks up the cached access for any request with the same request line and headers.
 
         Raises:
-            RequestError: `authenticate` refuses every request with this head.
+            RequestError: `authenticate` refuses every such request.
         """
         authority, passwords = self._authority, self._passwords
         header = request.header("authorization")
@@ -101,7 +101,7 @@ class HttpLogins:
         return lambda _: authority.get_cached_token_access(token)
 
     def add_challenge(self, error: Exception, request: HttpRequest, admitted: Caller) -> Exception:
-        """Return the error to send in place of `error`, which tells a caller without a valid login how to log in."""
+        """Return the error to send in place of `error`, with a challenge if the caller has no valid login."""
         if isinstance(error, Forbidden) and request.client_access.is_anonymous:
             error = login_required_error(error.description)
         header = request.header("authorization")
@@ -145,5 +145,5 @@ class HttpLogins:
 
 
 def _may_be_anonymous(request: HttpRequest, admitted: Caller) -> bool:
-    # A tool that logs in only after a challenge needs a URL at which it gets one for a query too.
+    # A tool that logs in only after a challenge needs a URL that challenges even a public query.
     return Caller.ANONYMOUS in admitted and not request.path.startswith(f"{SECURE_URL_PATH_PREFIX}/")

@@ -1,13 +1,13 @@
-"""Named updates: texts in the settings, which clients run with values of their own (`[updates.NAME]`).
+"""Named updates: SPARQL updates in the settings (`[updates.NAME]`), which clients run with their own values.
 
-A call becomes an ordinary `Update` at the broker that receives it, so nothing behind the gate knows its name.
+A call becomes an ordinary `Update` at the broker that receives it, so the core needs no knowledge of named updates.
 
 A caller with the right `run` gets a *trusted* update, which is planned with the rights to all graphs. That is safe
-because the operator has written the text, and because a call cannot change which graphs it touches:
+because the operator has written the text, and because a call cannot redirect the update to other graphs:
 
 - Each value becomes exactly one term of its declared type (`values.py`).
 - Each graph is a constant, the caller, or a value that is checked against the caller's own rights. No variable is the
   address of LOAD or SERVICE (`text_checks.py`).
-- The update still carries the graphs that the caller may read. They limit the counts, quads and violations in the
-  response, as for any update, and the gate withholds the descriptions of other errors (`gates/sparql/update.py`).
+- The update still carries the graphs that the caller may read. As for any update, the response has only the counts,
+  quads and violations of those graphs. The gate withholds error descriptions that could quote others (`errors.py`).
 """

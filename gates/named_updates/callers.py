@@ -1,4 +1,4 @@
-"""The IRIs that stand for the callers of named updates. They are stored in the data, so they must never change.
+"""The IRIs that identify the callers of named updates. The IRIs are stored in the data, so they must never change.
 
 | caller | IRI, after `urn:triplewire:user:` |
 |---|---|
@@ -10,7 +10,7 @@
 | anyone, while no login is required | `anonymous` |
 
 Names, subjects and issuers are percent-encoded. A follower gives its leader's clients the IRIs that they have at the
-leader. Its own clients, people and owner are other users, so their IRIs end with the follower's `@ISSUER`.
+leader. The follower's own clients, people and owner are different users, so their IRIs end with its `@ISSUER`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _NAMESPACE = "urn:triplewire:user:"
 _MAX_CACHED_CALLERS = 4096
 
 
-class CallerNames:
+class CallerIris:
     """The mapping from a broker's logins to IRIs."""
 
     def __init__(self, config: Config) -> None:
@@ -37,15 +37,15 @@ class CallerNames:
         is_provider_the_leader = bool(config.follow.url) and self._provider.rstrip("/") == config.follow.url.rstrip("/")
         self._is_provider_a_broker = is_provider_the_leader or self._provider_kind is ProviderKind.BROKER
         self._is_secondary_issuer = bool(config.follow.url) or self._is_provider_a_broker
-        self._own_issuer = security.issuer  # the default would not do, because all brokers have the same
+        self._own_issuer = security.issuer  # only an explicit setting, because all brokers share the default
         self._build_iri_cached = lru_cache(_MAX_CACHED_CALLERS)(self._build_iri)
 
     def identify(self, access: Access) -> str:
         """Return the IRI of a caller. Raise `Forbidden` if the broker cannot tell that caller from others."""
         if access.client_id and not access.is_anonymous:
             return self._build_iri_cached(access.client_id, access.issuer, access.subject, access.is_invited)
-        may_write_any_name = Scope.UPDATE in access.scopes and access.rights.writable_graphs is None
-        if access.is_anonymous or not may_write_any_name:
+        may_write_all_graphs = Scope.UPDATE in access.scopes and access.rights.writable_graphs is None
+        if access.is_anonymous or not may_write_all_graphs:
             raise _build_unknown_caller_error("it needs a login")
         return f"{_NAMESPACE}anonymous"
 

@@ -1,4 +1,4 @@
-"""One named update: its checked text, and the update that a call makes of it."""
+"""One named update: loading and checking its text, and building an `Update` for each call."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.terms import ForcedBinding, format_term
 from triplewire.jsap.variable_scan import scan_variables
 
-from .callers import CallerNames
+from .callers import CallerIris
 from .text_checks import check_text
 from .values import ValueType, parse_values
 
 
 class NamedUpdate:
-    """An update of the settings, with the types of its values.
+    """An update that is defined in the settings, with the types of its values.
 
     Attributes:
         configured: The text, with a forced binding for each value and for the caller.
@@ -58,15 +58,15 @@ class NamedUpdate:
 
     @property
     def variables(self) -> list[str]:
-        """The names of the values that a call has."""
+        """The names of the variables for which a call supplies values."""
         return list(self._types)
 
-    def bind(self, values_text: str, access: Access, callers: CallerNames) -> Update:
+    def bind(self, values_text: str, access: Access, callers: CallerIris) -> Update:
         """Build the update for a call by a client that has the right `run` or the scope `update`.
 
         Raises:
             MalformedRequest: A value is missing, unknown or of the wrong type.
-            Forbidden: A value names a graph that the caller may not use, or the caller has no name.
+            Forbidden: A value names a graph that the caller may not use, or the broker cannot identify the caller.
         """
         values = self._read_values(parse_values(values_text))
         if self._caller_variable:
@@ -97,7 +97,7 @@ class NamedUpdate:
         for name, value_type in self._types.items():
             value = members.get(name)
             try:
-                values[name] = None if value is None else value_type.narrow(value)  # the binder knows the defaults
+                values[name] = None if value is None else value_type.narrow(value)  # the binder applies the defaults
             except ValueError as error:
                 raise MalformedRequest(f"?{name}: {error!s:.500}") from error
         return values
@@ -122,7 +122,11 @@ class NamedUpdate:
 
 @lru_cache(maxsize=256)
 def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet, graphs_with_deletions: GraphSet) -> Rights:
-    """Return a trusted update's rights. Where it only inserts, it cannot make retention or a history drop data."""
+    """Return the rights of a trusted update: the caller's, plus appending anywhere and writing where the text deletes.
+
+    A graph into which the update only inserts gains no right to write. Otherwise, an insertion could make retention or
+    a history drop data.
+    """
     rights = Rights(readable_graphs, None, unite_names(writable_graphs, graphs_with_deletions))
     return ALL_RIGHTS if rights == ALL_RIGHTS else rights
 

@@ -1,4 +1,4 @@
-"""What the caller of a trusted update learns from its failure."""
+"""Redaction of a trusted update's errors, which could quote graphs that the caller may not read."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ log = logging.getLogger("triplewire.gates.http")
 _HARMLESS_CODES = frozenset({ValidationFailed.code, IdempotencyKeyOutOfOrder.code, IdempotencyKeyReused.code})
 
 
-def raise_without_description(error: BrokerError, update: Update) -> None:
-    """Log an update's error and raise one without its description, if that could quote a hidden graph."""
+def raise_redacted_if_sensitive(error: BrokerError, update: Update) -> None:
+    """Log `error` and raise a generic copy if its description could quote a hidden graph. Otherwise, do nothing."""
     if not update.is_trusted or update.rights.readable_graphs is None:
         return
     if error.code in _HARMLESS_CODES or isinstance(error, Overloaded):

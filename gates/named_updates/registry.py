@@ -1,4 +1,4 @@
-"""The named updates that are in force, and who may call them."""
+"""The registry of the configured named updates, which also checks who may call them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.wire.named_updates import UNKNOWN_UPDATE_CODE
 
-from .callers import CallerNames
+from .callers import CallerIris
 
 if TYPE_CHECKING:
     from .definition import NamedUpdate
@@ -22,15 +22,15 @@ class NamedUpdates:
 
     def __init__(self, config: Config) -> None:
         self.by_name: Mapping[str, NamedUpdate] = {}
-        self.callers = CallerNames(config)
+        self.callers = CallerIris(config)
 
     def bind(self, name: str, values_text: str, access: Access) -> Update:
-        """Build the update for a client's call, whose values are a JSON object. Raise `RequestError` if it is wrong."""
+        """Build the update for a call whose values are a JSON object. Raise `RequestError` if the call is refused."""
         return self.find(name, access).bind(values_text, access, self.callers)
 
     def find(self, name: str, access: Access) -> NamedUpdate:
-        """Return an update. Raise `RequestError` if the client may not run it, or there is none of that name."""
-        # The right comes first, so that a client without it does not learn which updates exist.
+        """Return the update called `name`. Raise `RequestError` if the client may not run it, or it does not exist."""
+        # Check the right first, so that a client without it does not learn which updates exist.
         if not access.rights.may_run(name) and (access.is_anonymous or Scope.UPDATE not in access.scopes):
             access.require_any_update()
             raise Forbidden(f"this client may not run the update {name!r:.100}")

@@ -1,4 +1,4 @@
-"""The analysis of a named update's text: where its values name graphs, and what no such text may contain."""
+"""Analysis of a named update's text: which variables name graphs, and which constructs are refused as unsafe."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ class GraphUsage(NamedTuple):
     """How an update uses graphs.
 
     Attributes:
-        read_variables: The variables whose values name graphs that it reads.
-        written_variables: Those whose values name graphs that it changes.
-        deleting_variables: Those whose values name graphs from which it deletes.
-        graphs_with_deletions: The graphs from which it deletes, as far as the text names them.
+        read_variables: The variables whose values name graphs that the update reads.
+        written_variables: The variables whose values name graphs that the update changes.
+        deleting_variables: The variables whose values name graphs from which the update deletes.
+        graphs_with_deletions: The constant graphs from which the update deletes, or None for a wildcard such as ALL.
     """
 
     read_variables: frozenset[str]
@@ -47,7 +47,9 @@ class GraphUsage(NamedTuple):
 
 
 def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphUsage:
-    """Check that a call can choose graphs only with values that stand for them directly, and return how it uses them.
+    """Check that each graph in an update is a constant or a declared variable, and return how the graphs are used.
+
+    The text is parsed with a marker IRI in place of each declared variable, which shows where the values will go.
 
     Raises:
         ValueError: The text gives a caller another way to choose a graph or an address, or to evade a condition.
@@ -62,17 +64,20 @@ def check_text(configured: ConfiguredUpdate, config: SparqlConfig) -> GraphUsage
         if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in markers:
             markers[use.name] = Literal("1")
     example = configured.profile.update(configured.id, markers)
-    read: set[str] = set()
-    written: set[str] = set()
+    read_variables: set[str] = set()
+    written_variables: set[str] = set()
     operations = parse_operations(example.sparql, config.prefixes, config.base_iri)
     for operation in operations:
         if isinstance(operation, ModifyOperation):
             _check_minus_patterns(operation.where_text)
-        read.update(_select_value_names(_list_read_graphs(operation)))
-        written.update(_select_value_names(_list_written_graphs(operation)))
+        read_variables.update(_select_variable_names(_list_read_graphs(operation)))
+        written_variables.update(_select_variable_names(_list_written_graphs(operation)))
     graphs = [graph for operation in operations for graph in _list_graphs_with_deletions(operation)]
     return GraphUsage(
-        frozenset(read), frozenset(written), frozenset(_select_value_names(graphs)), _select_fixed_names(graphs)
+        frozenset(read_variables),
+        frozenset(written_variables),
+        frozenset(_select_variable_names(graphs)),
+        _select_constant_graphs(graphs),
     )
 
 
@@ -130,14 +135,14 @@ def _list_graphs_with_deletions(operation: Operation) -> list[object]:
     return []
 
 
-def _select_fixed_names(graphs: list[object]) -> GraphSet:
+def _select_constant_graphs(graphs: list[object]) -> GraphSet:
     if any(isinstance(graph, GraphWildcard) for graph in graphs):
         return None
     names = (graph_name_for_rights(graph) for graph in graphs if isinstance(graph, NamedNode | DefaultGraph))
     return frozenset(name for name in names if not name.startswith(_MARKER_PREFIX))
 
 
-def _select_value_names(graphs: Iterable[object]) -> Iterator[str]:
+def _select_variable_names(graphs: Iterable[object]) -> Iterator[str]:
     for graph in graphs:
         # BIND, FILTER or a triple pattern would let a value choose this graph, after the gate has checked the rights.
         if isinstance(graph, TemplateVariable):

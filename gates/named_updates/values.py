@@ -1,7 +1,7 @@
 """The values of a call, which must have exactly the declared types.
 
-A message of an input, or a program with a profile, may override a declared type, pass a list, or leave a variable
-unbound with UNDEF. Here that would let a caller turn a constant of the update into a variable that matches everything.
+Inputs and JSAP profiles are more lenient: a value may override its declared type, be a list, or be UNDEF, which leaves
+the variable unbound. In a named update, that would let a caller turn a constant into a variable that matches anything.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ class ValueType:
         self._needs_string = not (self._is_any_literal or self._datatype in {*_NUMERIC_DATATYPES, XSD + "boolean"})
 
     def narrow(self, value: object) -> object:
-        """Return a JSON value in a form that the binder turns into one term of this type, or refuses.
+        """Convert a JSON value so that the binder either turns it into one term of this type or refuses it.
 
         Raises:
-            ValueError: The value is of another kind.
+            ValueError: The value does not fit the declared type.
         """
         if isinstance(value, str):
             if self._term_type == "uri":

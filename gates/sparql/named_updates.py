@@ -1,4 +1,4 @@
-"""`POST /updates/NAME`, which runs a named update with the values in a JSON object. GET lists their names."""
+"""`POST /updates/NAME`, which runs a named update with the values in a JSON object. GET lists its variables."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class NamedUpdateGate:
         self._update_gate = update_gate
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Run an update and respond as for any other, or name its variables. Raise `BrokerError` if that fails."""
+        """Run the named update for POST, or list its variables for GET. Raise `BrokerError` if that fails."""
         named_update = self._named_updates.find(_read_name(request), request.client_access)  # before the body is read
         if request.method == "GET":
             body = json.dumps({"variables": named_update.variables}).encode()

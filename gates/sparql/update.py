@@ -34,7 +34,7 @@ from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation, PendingHttpResponse
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, JSON_CONTENT_TYPE, HttpResponse, UnencodedHttpReply
-from triplewire.gates.named_updates.errors import raise_without_description
+from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 from triplewire.gates.named_updates.registry import NamedUpdates
 
 from .idempotency import (
@@ -156,7 +156,7 @@ class UpdateGate:
             try:
                 updated = scheduler.try_update_inline(update)
             except BrokerError as error:
-                raise_without_description(error, update)
+                raise_redacted_if_sensitive(error, update)
                 raise
             if updated is not None:
                 return _build_response(updated, access.rights.readable_graphs, options, started_at)
@@ -166,7 +166,7 @@ class UpdateGate:
 
             def get_response() -> UnencodedHttpReply:
                 if isinstance(error := outcome.exception(), BrokerError):
-                    raise_without_description(error, update)
+                    raise_redacted_if_sensitive(error, update)
                 return _build_response(outcome.result(), access.rights.readable_graphs, options, started_at)
 
             return PendingHttpResponse(outcome, get_response)
@@ -210,7 +210,7 @@ class UpdateGate:
         try:
             updated = await self._write_executor.submit(update, bulk=is_bulk)
         except BrokerError as error:
-            raise_without_description(error, update)
+            raise_redacted_if_sensitive(error, update)
             raise
         return _build_response(updated, request.client_access.rights.readable_graphs, options, started_at)
 

@@ -15,7 +15,10 @@ _LOG_INTERVAL_S = 60.0
 
 
 class LossReport:
-    """The count of one stream's losses. The last is a problem for some time, and until a later event has succeeded."""
+    """The count of one stream's losses.
+
+    The last loss is reported until `MIN_PROBLEM_DURATION_S` has passed and a later event has succeeded.
+    """
 
     def __init__(self, stream_name: str, clock: Callable[[], float] = time.monotonic) -> None:
         self.count = 0

@@ -19,7 +19,7 @@ from .addresses import accepts_leader_tokens
 
 @dataclass(frozen=True, slots=True)
 class _OwnOrLeaderPasswords:
-    """The checker of a follower that also has clients of its own. Their secrets never reach the leader."""
+    """The checker of a follower that also has clients of its own. Those clients' secrets never reach the leader."""
 
     server: AuthorizationServer
     leader: PasswordChecker

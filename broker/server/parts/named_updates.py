@@ -20,7 +20,7 @@ _UpdatesByName: TypeAlias = Mapping[str, "NamedUpdate"]
 
 
 class NamedUpdatesPart(Part[_UpdatesByName]):
-    """The updates that clients run by name. The gate for updates serves them, from `named_updates`."""
+    """The updates that clients run by name. The update gate looks them up in `named_updates`."""
 
     config_fields = ("updates",)
 
@@ -45,7 +45,7 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
         return updates
 
     async def plan(self, sections: _UpdatesByName, _transition: Transition) -> Change | None:
-        """Return the change that replaces all updates. Even an unchanged one gains new prefixes for its values."""
+        """Return the change that replaces all updates. Even an unchanged update must see new prefixes."""
         return _UpdatesChange(self.named_updates, sections) if sections or self.named_updates.by_name else None
 
 

@@ -1,4 +1,4 @@
-"""Giving the variables of a configured update their values."""
+"""Binding values to the variables of a configured update."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .prepared_template import PreparedTemplate
 
 
 class UpdateBinder:
-    """One update of a profile, to be filled again and again with other values."""
+    """One update of a profile, prepared for repeated binding with different values."""
 
     def __init__(self, profile: Profile, update_id: str) -> None:
         self._profile = profile
@@ -25,7 +25,7 @@ class UpdateBinder:
             self._prepared_template = PreparedTemplate(profile, update_id)
 
     def bind(self, values: Mapping[str, object], rights: Rights = ALL_RIGHTS, *, is_trusted: bool = False) -> Update:
-        """Build the update from a value or None for each variable. Raise ValueError, which names an invalid one."""
+        """Build the update from a value or None for each variable. Raise `ValueError` if a value is invalid."""
         if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
             return Update(text, (), (), rights, is_trusted=is_trusted)
         try:

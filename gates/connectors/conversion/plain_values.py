@@ -1,6 +1,6 @@
 """Fast path for the most common values of a prepared template: absolute IRIs, and short integers and decimals.
 
-The general way writes a value as SPARQL (`jsap/terms.py`), and parses that text again. These values are already in
+The general path writes a value as SPARQL (`jsap/terms.py`), and parses that text again. These values are already in
 their final form, so both the text and the term follow directly.
 """
 
@@ -24,7 +24,7 @@ _TextAndTerm: TypeAlias = tuple[str, NamedNode | Literal]
 def choose_plain_converter(
     binding: ForcedBinding, namespaces: Mapping[str, str]
 ) -> Callable[[object], _TextAndTerm | None]:
-    """Return a function that gives the SPARQL text and the term for a variable's value, or None if it is not plain."""
+    """Return a converter for a variable. It returns a value's SPARQL text and term, or None for the general path."""
     if binding.type == "uri":
         return partial(_convert_iri, namespaces)
     if binding.type == "literal" and binding.datatype and not binding.language:

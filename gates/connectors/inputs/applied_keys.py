@@ -1,4 +1,4 @@
-"""Finds out how far the dataset has got in a sequence of numbered idempotency keys, `NAME:NUMBER`."""
+"""Lookup of the highest applied number in a sequence of idempotency keys of the form `NAME:NUMBER`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class AppliedKeys:
         self._has_journal = False
 
     def record_result(self, key: str, result: UpdateResult | None) -> None:
-        """Note whether the update with this key has got a record in this broker's journal."""
+        """Note whether the update with this key has a record in this broker's journal."""
         if result is None:
             return
         has_record = result.journal_sequence_number is not None
@@ -32,7 +32,7 @@ class AppliedKeys:
             self._journaled_numbers[name] = number
 
     def take_journaled_number(self, name: str) -> int | None:
-        """Return the last number of a name that has got a journal record since the previous call, if any has."""
+        """Return the last number that was journaled under `name` since the previous call, or None."""
         number = self._journaled_numbers.pop(name, None)
         return None if number is None else int(number)
 
@@ -41,7 +41,7 @@ class AppliedKeys:
         return await self._attempts.repeat(partial(self._ask_store, f"{name}:{number}"))
 
     async def find_highest_number(self, name: str, applied_number: int) -> int:
-        """Return the highest number that was applied, given one that `is_applied`."""
+        """Return the highest number that was applied, given a number for which `is_applied` is true."""
         step = 1
         while await self.is_applied(name, applied_number + step):
             applied_number += step

@@ -1,6 +1,6 @@
 """The report of devices whose readings keep being late, because their clocks were set back.
 
-A late reading alone is no problem, and these harmless causes differ from a wrong clock as follows:
+A single late reading is not a problem. The harmless causes of late readings differ from a wrong clock as follows:
 
 | cause | difference |
 |---|---|
@@ -9,7 +9,7 @@ A late reading alone is no problem, and these harmless causes differ from a wron
 | A repeated message or document | The reading is the same as the last one. |
 
 So the monitor follows a *streak* of late readings for each subject and property, and starts it again at either of the
-first two differences. The report ends when the subject's data changes, or when no more late readings arrive.
+first two differences. The report ends when an update replaces the stored time, or when no more late readings arrive.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ log = logging.getLogger("triplewire.gates.connectors")
 
 _ALARMING_READING_COUNT = 3
 _ALARMING_DURATION_S = 30.0
-_MAX_CLOCK_RATE = 1.5  # the margin is for delays on the way
+_MAX_CLOCK_RATE = 1.5  # the margin is for delays in transit
 _CLOCK_RESOLUTION_S = 1.0
 _MAX_STEP_BACK_S = 10.0  # a clock that starts from the same time at each boot varies by this much
-_MISSED_READINGS_OF_ENDED_STREAK = 3
-_MIN_PAUSE_OF_ENDED_STREAK_S = 60.0
+_MISSED_READINGS_TO_END_STREAK = 3
+_MIN_PAUSE_TO_END_STREAK_S = 60.0
 _MAX_SUBJECTS = 10_000
 _MAX_SUBJECT_CHARS = 200
 _CLEANUP_INTERVAL_S = 3600.0
@@ -61,7 +61,7 @@ class _Streak:
 
     def has_ended(self, now: float) -> bool:
         interval_s = (self.last_arrival - self.first_arrival) / max(self.count - 1, 1)
-        max_pause_s = max(_MISSED_READINGS_OF_ENDED_STREAK * interval_s, _MIN_PAUSE_OF_ENDED_STREAK_S)
+        max_pause_s = max(_MISSED_READINGS_TO_END_STREAK * interval_s, _MIN_PAUSE_TO_END_STREAK_S)
         return now - self.last_arrival > max_pause_s
 
 
@@ -82,7 +82,7 @@ class LateReadingMonitor:
         """Follow the late readings of one update, and log at most one device an hour."""
         now = self._clock()
         for reading in readings:
-            subject = self._name_subject(reading.subject)
+            subject = self._format_subject(reading.subject)
             if subject not in self._streaks and not self._make_room(now):
                 continue
             streaks = self._streaks.setdefault(subject, {})
@@ -99,9 +99,9 @@ class LateReadingMonitor:
                     self._log(subject, reading, now)
 
     def record_change(self, delta: QuadDelta) -> None:
-        """End the streaks whose stored times an update has replaced."""
+        """End the alarming streaks whose stored times an update has replaced."""
         for quad in delta.deleted if self._alarming else ():
-            subject, predicate = key = self._name_subject(str(quad.subject)), str(quad.predicate)
+            subject, predicate = key = self._format_subject(str(quad.subject)), str(quad.predicate)
             if self._alarming.pop(key, None) is not None:
                 del self._streaks[subject][predicate]
 
@@ -124,7 +124,7 @@ class LateReadingMonitor:
             '"$time"'
         )
 
-    def _name_subject(self, subject: str) -> str:
+    def _format_subject(self, subject: str) -> str:
         name = self._hide_secrets(subject)
         return name if len(name) <= _MAX_SUBJECT_CHARS else f"{name[:_MAX_SUBJECT_CHARS]}... ({hash(name):x})"
 

@@ -188,7 +188,7 @@ class InputLedger:
     async def keep_up_losses(self) -> None:
         """End the report of a loss when its time is over."""
         if self._state_file.losses.needs_upkeep:
-            await self._state_file.call(self._state_file.losses.keep_up)
+            await self._state_file.call(self._state_file.losses.run_upkeep)
 
     # --- set-aside messages -------------------------------------------------------------------------------------
 

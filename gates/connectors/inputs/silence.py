@@ -1,4 +1,4 @@
-"""The silence of an input, which only a reading that takes effect can end."""
+"""Tracking how long an input has been silent, that is, without a reading that takes effect."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class SilenceMonitor:
         self._counts_since_effect.update(outcomes)
 
     def describe(self) -> str:
-        """Say how long the silence has lasted, and what has become of any messages during it."""
+        """Describe how long the silence has lasted, and the outcomes of any messages during it."""
         if not self._counts_since_effect:
             return f"no new reading for {self.duration_s:.0f} s (max_silence_s)"
         counts = ", ".join(f"{count} {outcome.value}" for outcome, count in self._counts_since_effect.most_common())

@@ -1,8 +1,8 @@
 """The messages that an input will never get, although they were sent to it.
 
 Nothing can repair such a loss, so it is a health problem for a limited time, or until the operator dismisses it. The
-last loss is stored, and its time starts again whenever the input starts. So a loss at a stop is reported afterwards,
-however long the broker was off.
+last loss is stored, and its reporting period restarts whenever the input starts. So a loss at a stop is reported
+afterwards, however long the broker was off.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class InputLosses:
 
     Attributes:
         message_count: The number of messages that are known to be lost since the input's start, or at its last stop.
-        description: The last loss while it is a problem, or else an empty string.
+        description: The description of the last loss while it is reported, or else an empty string.
     """
 
     def __init__(self, database: GuardedDatabase, transaction: Callable[[str], AbstractContextManager[None]]) -> None:
@@ -44,7 +44,7 @@ class InputLosses:
 
     @property
     def needs_upkeep(self) -> bool:
-        """Whether `keep_up` has something to do."""
+        """Whether `run_upkeep` has something to do."""
         return bool(self._count_at_stop or (self.description and time.monotonic() >= self._report_ends_at))
 
     def describe_problem(self, input_name: str) -> str:
@@ -57,7 +57,7 @@ class InputLosses:
         )
 
     def record(self, section: str, description: str, message_count: int = 0, *, is_ongoing: bool = False) -> None:
-        """Count, log and store a loss of the input `section`. A loss that `is_ongoing` is logged once a minute."""
+        """Count, log and store a loss of the input `section`. An ongoing loss is logged and stored once a minute."""
         self.message_count += message_count
         self.description = description
         now = time.monotonic()
@@ -72,7 +72,7 @@ class InputLosses:
         self._count_at_stop += message_count
         self.record(section, description)
 
-    def keep_up(self) -> None:
+    def run_upkeep(self) -> None:
         """Mark the loss of the last stop as counted, and end a report whose time is over."""
         self._count_at_stop = 0
         if time.monotonic() >= self._report_ends_at:

@@ -26,7 +26,7 @@ class PartitionPosition(NamedTuple):
         key_name: The name in the idempotency keys of the partition's records, `NAME:OFFSET`.
         next_offset: The offset of the first record that is not processed.
         journaled_offset: The offset of the last record whose update the journal has stored under `key_name`, if any.
-        fallback_offset: An offset up to that of the first such record, for as long as that update may get lost.
+        fallback_offset: An offset at or before the first journaled record, kept while the journal may lose its update.
     """
 
     cluster_id: str

@@ -1,9 +1,9 @@
 """Where an input continues in each partition of its Kafka topic.
 
-Theory of operation. The input stores an offset for each partition after it has processed the records of one read. That
-file and the journal become durable at different moments, so either can be ahead after a kill, a power loss or a
+Theory of operation. The input stores an offset for each partition after it has processed the records of one read. Its
+state file and the journal become durable at different moments, so either can be ahead after a kill, a power loss or a
 restore. The idempotency keys settle this. A record's key is `NAME:OFFSET`, with a name that is stored before its first
-use, and the journal has the key if and only if it has the update. So a start asks the dataset:
+use, and the journal has the key if and only if it has the update. So at startup, the input looks up its keys:
 
 | the dataset has                        | because                     | the input continues                          |
 |----------------------------------------|-----------------------------|----------------------------------------------|
@@ -12,8 +12,8 @@ use, and the journal has the key if and only if it has the update. So a start as
 | only lower keys                        | the journal is behind       | after the highest key                        |
 | no key with the name                   | the journal is far behind   | at the fallback offset, if there still is one |
 
-The keys alone would not do, because a record that is filtered out, is set aside or changes nothing leaves no key in
-the journal. The fallback offset expires, because the store forgets a name that has been idle while many others came.
+The keys alone are not enough, because a record that is filtered out, is set aside or changes nothing leaves no key in
+the journal. The fallback offset expires, because the store evicts an idle name once many other names have been used.
 
 The input also commits its offsets to its consumer group, with `OWN_COMMIT_METADATA`. It reads the group's offset if it
 has no position, or if someone else has moved that offset ahead: an operator, or a writer of an earlier version. Its own
@@ -37,7 +37,7 @@ _MAX_SHARING_DELAY_S = 30.0
 
 
 class PartitionOffsets(NamedTuple):
-    """What Kafka says about a partition: the range of its records, and the offset of the input's consumer group."""
+    """A partition's offsets in Kafka: the range of its records, and the commit of the input's consumer group."""
 
     beginning: int
     end: int
@@ -77,7 +77,7 @@ class KafkaPositions:
             self._is_loaded = True
 
     async def match_topic(self, cluster_id: str, topic_id: str, partitions: Mapping[int, PartitionOffsets]) -> None:
-        """Give each of `partitions` a position within its records, and record what is lost on the way."""
+        """Give each of `partitions` a position within its range of offsets, and report any records that are lost."""
         positions = dict(self._positions)
         first = next(iter(positions.values()), None)
         is_known_cluster = first is not None and first.cluster_id == cluster_id
@@ -95,7 +95,7 @@ class KafkaPositions:
         deleted_count = 0
         for partition, offsets in partitions.items():
             position = positions.get(partition)
-            # An own commit can also have reached a new topic before the input has noticed the change.
+            # The input's own commit may have reached a recreated topic before the input noticed the change.
             committed = None if offsets.is_own_commit and is_known_cluster else offsets.committed
             if committed is not None and (position is None or position.next_offset < committed <= offsets.end):
                 position = start_at(committed)
@@ -141,7 +141,8 @@ class KafkaPositions:
     async def store(self, *, is_final: bool = False) -> None:
         """Write the changed positions in one transaction.
 
-        Brokers on Kafka share them with the next records' keys, which saves a commit, or else after a while.
+        Brokers that share a journal in Kafka replicate the positions together with the next records' keys, which saves
+        a commit. If no records follow, the positions are replicated after `_MAX_SHARING_DELAY_S`.
         """
         now, state = time.monotonic(), self._state_file
         if now >= self._fallbacks_end_at:

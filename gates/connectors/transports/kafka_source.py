@@ -1,8 +1,8 @@
 """The source that receives messages from a Kafka topic.
 
 The consumer joins no group. It assigns all partitions to itself, and seeks to the input's own positions
-(`kafka_positions.py`). Those are compared with the topic at each connection. So whatever makes a position doubtful ends
-the connection: an offset out of range, a further partition, or another topic with the same name.
+(`kafka_positions.py`). The positions are checked against the topic at each connection, so the source reconnects
+whenever they may be invalid: after an offset out of range, a new partition, or a recreated topic.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class KafkaSource:
         return self._backlog_tracker.backlog
 
     async def receive(self) -> list[InputMessage]:
-        """Poll Kafka for the next records, connecting first if necessary. Unacknowledged records come again."""
+        """Poll Kafka for the next records, connecting first if necessary. Unacknowledged records are repeated."""
         if self._has_topic_changed or self._unacknowledged_count:
             await self._disconnect()
         await self._positions.load()
@@ -100,7 +100,7 @@ class KafkaSource:
                 raise
             self.last_error = self._describe_error(error)
             raise SourceUnavailable(self.last_error) from error
-        if self._has_topic_changed:  # the records may be of the new topic
+        if self._has_topic_changed:  # the records may come from the recreated topic
             return []
         messages = [self._convert_record(record) for records in records_by_partition.values() for record in records]
         self._backlog_tracker.record_fetch(offsets, end_offsets)
@@ -147,9 +147,9 @@ class KafkaSource:
             partitions = await self._fetch_offsets(consumer, topic)
         await self._positions.match_topic(topic.cluster_id, topic.topic_id, partitions)
         offsets = self._positions.next_offsets
-        consumer.assign([self._name_partition(number) for number in partitions])
+        consumer.assign([self._to_topic_partition(number) for number in partitions])
         for number in partitions:
-            consumer.seek(self._name_partition(number), offsets[number])
+            consumer.seek(self._to_topic_partition(number), offsets[number])
 
         end_offsets = {number: each.end for number, each in partitions.items()}
         self._backlog_tracker = KafkaBacklogTracker()
@@ -179,7 +179,7 @@ class KafkaSource:
                 await close_consumer(consumer)
 
     async def _wait_for_topic(self, consumer: AIOKafkaConsumer) -> TopicMetadata:
-        """Describe the topic, with some patience, because Kafka may be creating it for this request."""
+        """Fetch the topic's metadata, with retries, because Kafka may be creating the topic for this request."""
         for delay_s in _TOPIC_CREATION_DELAYS_S:
             with contextlib.suppress(UnknownTopicOrPartitionError, LeaderNotAvailableError):
                 topic = await fetch_topic_metadata(consumer, self._address.topic)
@@ -192,7 +192,7 @@ class KafkaSource:
         return topic
 
     async def _fetch_offsets(self, consumer: AIOKafkaConsumer, topic: TopicMetadata) -> dict[int, PartitionOffsets]:
-        partitions = [self._name_partition(number) for number in topic.available_partitions]
+        partitions = [self._to_topic_partition(number) for number in topic.available_partitions]
         commits = await fetch_committed_offsets(consumer, partitions)
         beginnings = await consumer.beginning_offsets(partitions)
         ends = await consumer.end_offsets(partitions)  # last, so that no other offset can be past it
@@ -206,7 +206,7 @@ class KafkaSource:
         return result
 
     async def _keep_surveying(self, consumer: AIOKafkaConsumer, topic: TopicMetadata) -> None:
-        """Watch the topic and the backlog, and report an outage, during which the consumer only returns no records."""
+        """Poll the topic's metadata and backlog, and report an outage, which the consumer hides as empty polls."""
         last_success_at = time.monotonic()
         while not self._has_topic_changed:
             await asyncio.sleep(_SURVEY_INTERVAL_S)
@@ -214,7 +214,7 @@ class KafkaSource:
                 async with asyncio.timeout(self._timeout_s):
                     await self._survey(consumer, topic)
             except _KAFKA_ERRORS as error:
-                # The consumer stays, because it reconnects by itself, and may still read some partitions.
+                # Keep the consumer, because it reconnects by itself, and may still read some partitions.
                 if time.monotonic() - last_success_at >= self._timeout_s and not self.last_error:
                     self.last_error = self._describe_error(error)
                     log.warning("%s: %s", self._path, self.last_error)
@@ -271,7 +271,7 @@ class KafkaSource:
                 offsets.get(number, end) >= end for number, end in self._offsets_to_catch_up.items()
             )
 
-    def _name_partition(self, number: int) -> TopicPartition:
+    def _to_topic_partition(self, number: int) -> TopicPartition:
         return TopicPartition(self._address.topic, number)
 
     def _describe_error(self, error: Exception) -> str:

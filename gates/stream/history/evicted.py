@@ -1,7 +1,7 @@
-"""The memory of events that have left a stream's history, by which the stream still recognizes a publisher's retry.
+"""A record of the events evicted from a stream's history, so that the stream still recognizes a publisher's retry.
 
-The history alone is too short for that. While one publisher waits to reconnect, others can fill it, and a repeated
-request that is longer than the history would evict each of its own events just before the stream looks for it.
+The history alone is too short for that. While one publisher waits to reconnect, others can fill the history. And a
+repeated request that is longer than the history would evict each of its own events just before the stream looks for it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The file from which a reader inside the broker continues with a persistent stream after a restart.
+"""The checkpoint file from which a reader inside the broker resumes a persistent stream after a restart.
 
 ::
 

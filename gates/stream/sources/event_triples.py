@@ -37,7 +37,7 @@ def is_rdf_event(event: Item) -> bool:
 
 
 async def run_parser(parse: Callable[[], T], event: Item) -> T:
-    """Return the result of `parse`, which reads `event`. It runs in a thread if the event's body is large."""
+    """Call `parse`, which reads `event`, and return its result. Use a thread if the event's body is large."""
     if len(event.body) > _MAX_PARSE_BYTES_ON_EVENT_LOOP:
         return await asyncio.to_thread(parse)
     return parse()
@@ -64,7 +64,7 @@ def parse_event_triples(event: Item, base_iri: str, max_depth: int) -> list[Trip
 def skolemize_by_order(triples: list[Triple], event_key: str) -> str:
     """Return N-Triples with IRIs derived from the globally unique `event_key` and the blank nodes' order of appearance.
 
-    Their labels would not do, because a parser invents those of anonymous nodes.
+    Labels cannot be used, because the parser generates new ones for anonymous blank nodes.
     """
     numbers: dict[BlankNode, int] = {}
     return _skolemize(triples, lambda node: f"{numbers.setdefault(node, len(numbers))} {event_key}")

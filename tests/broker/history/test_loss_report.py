@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.broker.history.loss_report import REPORT_S, LossReport
+from triplewire.broker.history.loss_report import REPORT_DURATION_S, LossReport
 from triplewire.broker.history.points import Period
 
 
@@ -11,7 +11,7 @@ def test_report_names_the_period_and_ends_by_itself():
     report = LossReport(lambda: now_s)
     assert not report.describe_problem()
     report.record(Period(None, 86_400 * 10**6))
-    now_s += REPORT_S - 1
+    now_s += REPORT_DURATION_S - 1
     assert "1970-01-02" in report.describe_problem()
     now_s += 1
     assert not report.describe_problem()

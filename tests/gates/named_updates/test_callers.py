@@ -11,13 +11,13 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, UNRESTRICTED_ACCESS, Access, qualify_client_id
 from triplewire.gates.http.admission import Grant
-from triplewire.gates.named_updates.callers import CallerNames
+from triplewire.gates.named_updates.callers import CallerIris
 
 BROKER, PROVIDER, FOLLOWER = "https://broker.example", "https://id.example", "https://follower.example"
 
 
 def create_names(leader="", **security):
-    return CallerNames(build_section(Config, {"security": security, "follow": {"url": leader}}))
+    return CallerIris(build_section(Config, {"security": security, "follow": {"url": leader}}))
 
 
 def test_no_two_users_have_the_same_iri():
