@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import base64
 import binascii
+from typing import TYPE_CHECKING
 from urllib.parse import unquote_plus
 
 from triplewire.broker.errors import Unauthorized
-from triplewire.broker.security.passwords import Credentials
+
+if TYPE_CHECKING:
+    from triplewire.broker.security.passwords import Credentials
 
 BASIC_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
 

@@ -77,12 +77,12 @@ class PasswordCheckGate:
 def _parse_check(body: str) -> tuple[Credentials, str]:
     try:
         document = json.loads(body)
-        credentials = [(name, secret) for name, secret in document["credentials"]]
+        credentials = [(name, secret) for name, secret in document["credentials"][:2]]
         address = document["address"]
         "".join([address, *credentials[0], *credentials[-1]]).encode()  # raises unless all are valid strings
     except (ValueError, LookupError, TypeError, RecursionError):
         raise MalformedRequest('expected {"credentials": [[NAME, SECRET]], "address": ADDRESS}') from None
-    return credentials[:2], address
+    return credentials, address
 
 
 class LeaderPasswordChecker:
@@ -173,7 +173,7 @@ class LeaderPasswordChecker:
                 if response.is_client_error:  # the leader is up, and would not report a revocation
                     on_change()
                 new_version = str(response.raise_for_status().json()["version"])
-            except (httpx.HTTPError, ClientError, ValueError) as error:
+            except (httpx.HTTPError, ClientError, ValueError, KeyError, TypeError) as error:
                 log.debug("cannot ask the leader for changes of its clients: %s", format_reason(error))
                 self._is_watching.set()
                 await asyncio.sleep(backoff.next_delay_s())

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, PathsConfig
-from triplewire.broker.replication import passwords, restricted_writes
+from triplewire.broker.replication import restricted_writes
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
@@ -186,6 +186,8 @@ def _add_replication_routes(
         )
         router.add_route(f"{base}{restricted_writes.SUBPATH}", gate, restricted_writes.METHODS, Scope.ADMIN)
     if broker.access_control.passwords is not None:
+        from triplewire.broker.replication import passwords  # only a broker with logins loads their libraries
+
         password_gate = passwords.PasswordCheckGate(broker.access_control.passwords)
         router.add_route(f"{base}{passwords.SUBPATH}", password_gate, passwords.METHODS, Scope.ADMIN)
     if replication.cluster is not None:

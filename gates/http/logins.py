@@ -16,18 +16,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Flag, auto
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.errors import Forbidden, MalformedRequest, Unauthorized
 from triplewire.broker.rights import Access
 from triplewire.broker.security.anonymous import BEARER_CHALLENGE, login_required_error
 from triplewire.broker.security.authority import Authority, authenticate
-from triplewire.broker.security.passwords import PasswordAuthority
 from triplewire.gates.basic_auth import BASIC_CHALLENGE, invalid_client_error, is_basic_auth, parse_basic_credentials
 from triplewire.gates.origins import OriginPolicy, is_from_browser
 
 from .asgi import GRANTED_AUTHORITY_SCOPE_KEY
 from .request import HttpRequest
+
+if TYPE_CHECKING:
+    from triplewire.broker.security.passwords import PasswordAuthority
 
 SECURE_URL_PATH_PREFIX = "/secure"
 _JENA_USER_AGENTS = ("ApacheJena", "Java-http-client")  # Jena sends either, depending on the request

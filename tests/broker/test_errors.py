@@ -88,6 +88,7 @@ CODES = {
     "DirectoryInUse": ("store_error", 500),
     "EndpointError": ("sparql11_endpoint", 502),
     "EndpointUnavailable": ("sparql11_endpoint", 502),
+    "EndpointRefusedUpdate": ("sparql11_endpoint", 502),
     "SubscriptionEvaluationFailed": ("subscription_failed", 500),
     "TermTooLong": ("too_large", 413),
 }

@@ -152,7 +152,7 @@ class KafkaPositions:
             is_durable = any(position.journaled_offset is None for _, position in changes)
             await state.call(partial(state.positions.update, self._topic, changes, is_durable=is_durable))
             self._unstored_partitions.clear()
-            self._sharing_due_at = now + _MAX_SHARING_DELAY_S
+            self._sharing_due_at = self._sharing_due_at or now + _MAX_SHARING_DELAY_S
         if self._sharing_due_at is not None and (is_final or now >= self._sharing_due_at):
             await state.call(state.share_deferred_changes)
             self._sharing_due_at = None

@@ -82,15 +82,17 @@ export class Http {
     for (const read of this.#reads) read.abort(new ConnectionSilent());
   }
 
-  /** Occupy pooled connections with requests. While a read waits, repeat that until one of them gets a response. */
+  /** Occupy pooled connections with requests. While a read waits, repeat that until all of them get a response. */
   async #drainPool() {
-    const check = () => this.#get("/health").catch(error => error instanceof BrokerError || Promise.reject(error));
+    const check = () =>
+      this.#get("/health").then(
+        () => true,
+        error => error instanceof BrokerError,
+      );
     for (let round = 0; round < MAX_DRAINING_ROUNDS; round++) {
-      try {
-        return await Promise.any(Array.from({ length: MAX_POOLED_CONNECTIONS }, check));
-      } catch {
-        if (this.#reads.size === 0) return;
-      }
+      // One response is not enough, because a pool can have both new and silent connections.
+      const responded = await Promise.all(Array.from({ length: MAX_POOLED_CONNECTIONS }, check));
+      if (!responded.includes(false) || this.#reads.size === 0) return;
     }
   }
 

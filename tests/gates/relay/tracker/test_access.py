@@ -218,4 +218,4 @@ async def test_token_of_another_issuer_is_refused(world, tmp_path):
 def test_without_a_permissions_file_clients_get_all_scopes_but_admin():
     judged = create_tracker_security(SecurityConfig(enabled=True, provider="https://provider.example"))
     granted = judged.token_authority._permissions.get_client_scopes_and_rights("anybody", provider=True)
-    assert granted == (ALL_SCOPES - {Scope.ADMIN}, Rights())
+    assert granted == (ALL_SCOPES - {Scope.ADMIN, Scope.RUN}, Rights())
