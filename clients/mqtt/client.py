@@ -33,7 +33,7 @@ logger = logging.getLogger("triplewire.clients.mqtt")
 
 MAX_PACKET_BYTES = 268_435_455  # MQTT 5, 1.5.5
 _UNSUPPORTED_VERSION_REASON_CODE = 0x84
-_MAX_PACKETS_PER_READ = 200
+_MAX_BYTES_PER_READ = 32 * 1024
 _MQTT5_CONNECT_PROBE_TIMEOUT_S = 5.0  # some 3.1.1 servers never answer the CONNECT packet of MQTT 5
 _CONNECT_CANCEL_GRACE_S = 2.0
 
@@ -81,11 +81,14 @@ class MqttClient(aiomqtt.Client):
         self.disconnect_reason: ReasonCode | None = None
         self._message_handler = message_handler
         self._is_connecting = False
-        self._received_message_count = 0
         self._puback_futures_by_packet_id: dict[int, asyncio.Future[ReasonCode]] = {}
         self._client.manual_ack_set(True)
         self._original_paho_loop_read = self._client.loop_read
         self._client.loop_read = self._read_available_packets  # type: ignore[method-assign]
+        self._unread_bytes = memoryview(b"")
+        self._may_read_socket = False
+        self._original_paho_sock_recv = self._client._sock_recv  # noqa: SLF001 - paho has no buffer
+        self._client._sock_recv = self._receive_buffered  # type: ignore[method-assign]  # noqa: SLF001
         self._unacknowledged_packet_ids: set[int] = set()
         self._acknowledged_count = 0
         self._last_sample = WindowSample(0, -1)  # no count is -1, so the first sample takes a ping
@@ -172,13 +175,26 @@ class MqttClient(aiomqtt.Client):
             self._disconnected.exception()  # otherwise asyncio logs that the exception was never retrieved
 
     def _read_available_packets(self, max_packets: int = 1) -> MQTTErrorCode:
-        """Read a batch of the MQTT packets waiting on the socket, because paho reads one per event loop iteration."""
-        for _ in range(_MAX_PACKETS_PER_READ):
-            previous_count = self._received_message_count
+        """Read from the socket once, and handle all packets in those bytes.
+
+        paho alone reads one packet per iteration of the event loop, with three system calls. Each of those hands the
+        GIL to the thread that applies the earlier messages.
+        """
+        self._may_read_socket = True
+        result = self._original_paho_loop_read(max_packets)
+        while result == MQTT_ERR_SUCCESS and self._unread_bytes:
             result = self._original_paho_loop_read(max_packets)
-            if result != MQTT_ERR_SUCCESS or self._received_message_count == previous_count:
-                break
         return result
+
+    def _receive_buffered(self, bufsize: int) -> bytes:
+        if not self._unread_bytes:
+            if not self._may_read_socket:
+                raise BlockingIOError
+            self._may_read_socket = False
+            self._unread_bytes = memoryview(self._original_paho_sock_recv(max(bufsize, _MAX_BYTES_PER_READ)))
+        data = bytes(self._unread_bytes[:bufsize])
+        self._unread_bytes = self._unread_bytes[bufsize:]
+        return data
 
     def _handle_ping_response(self) -> MQTTErrorCode:
         if self._ping_future is not None and not self._ping_future.done():
@@ -206,7 +222,6 @@ class MqttClient(aiomqtt.Client):
             super()._on_disconnect(client, userdata, flags, reason_code, properties)
 
     def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:
-        self._received_message_count += 1
         if message.qos:
             self._unacknowledged_packet_ids.add(message.mid)
         if self._message_handler is not None:

@@ -274,6 +274,11 @@ class MqttSource:
         """Acknowledge processed messages to the MQTT server."""
         for message in messages:
             self._mqtt_connection.mark_message_processed(message.ack_handle)
+        if len(messages) > 1:
+            # paho writes each packet with a system call, within two iterations of the event loop. Beside the next
+            # updates, each call would hand the GIL to the core thread and back.
+            for _ in range(3):
+                await asyncio.sleep(0)
 
     @property
     def last_error(self) -> str:

@@ -18,6 +18,7 @@ ATTRIBUTES = [
     "_client._sock_close",
     "_client._send_pingreq",
     "_client._handle_pingresp",
+    "_client._sock_recv",
     "_connected",
     "_disconnected",
     "_loop",
