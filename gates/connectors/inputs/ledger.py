@@ -183,7 +183,12 @@ class InputLedger:
 
     def describe_loss(self) -> str:
         """Return the last loss that the source has recorded, while that is a problem, or else an empty string."""
-        return self._state_file.losses.describe_problem(self._input_name)
+        if not (description := self._state_file.losses.description):
+            return ""
+        problem = f"{description}; this report ends after an hour"
+        if self._state_file.set_aside.summary.message_count:  # the command would delete those too
+            return problem
+        return f"{problem}, or with `triplewire connectors discard {self._input_name} --all`"
 
     async def keep_up_losses(self) -> None:
         """End the report of a loss when its time is over."""

@@ -47,15 +47,6 @@ class InputLosses:
         """Whether `run_upkeep` has something to do."""
         return bool(self._count_at_stop or (self.description and time.monotonic() >= self._report_ends_at))
 
-    def describe_problem(self, input_name: str) -> str:
-        """Return the last loss and the way to end its report, or an empty string."""
-        if not self.description:
-            return ""
-        return (
-            f"{self.description}; this report ends after an hour, "
-            f"or with `triplewire connectors discard {input_name} --all`"
-        )
-
     def record(self, section: str, description: str, message_count: int = 0, *, is_ongoing: bool = False) -> None:
         """Count, log and store a loss of the input `section`. An ongoing loss is logged and stored once a minute."""
         self.message_count += message_count
