@@ -1,6 +1,5 @@
 """The settings of relays and trackers."""
 
-import math
 import re
 from dataclasses import dataclass
 from typing import Annotated
@@ -12,6 +11,7 @@ _NODE_NAME_CONSTRAINT = SettingConstraint(
     "be up to 64 letters, digits, '_', '-' and '.'",
     lambda name: bool(re.fullmatch(r"[A-Za-z0-9_.-]{0,64}", name)),
 )
+_DEFAULT_LINGER_S = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,8 @@ class RelayConfig:
     region: str = ""
     capacity: int = 10_000
     links: PositiveInt = 1_000
-    linger_s: float = math.inf
+    on_demand: bool = False
+    linger_s: float = _DEFAULT_LINGER_S
     batch_s: float = 0.005
     batch_bytes: PositiveInt = 64 * 1024
     kept_s: float = 60.0
@@ -53,6 +54,11 @@ class RelayConfig:
     identity: str = ""
     credentials: SecretFileName = ""
     ca: FileName = ""
+
+    @property
+    def joins_on_demand(self) -> bool:
+        """Whether the relay is in a stream only while that is used. Older settings ask for this with `linger_s`."""
+        return self.on_demand or self.linger_s != _DEFAULT_LINGER_S
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

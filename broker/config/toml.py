@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from typing import Any
@@ -73,11 +72,9 @@ def _format_key(name: str) -> str:
 
 
 def _format_value(value: Any) -> str:
-    """Format a value as TOML, whose strings, finite numbers and booleans are written as in JSON."""
+    """Format a value as TOML, whose strings, numbers and booleans are written as in JSON."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{_format_key(name)} = {_format_value(entry)}" for name, entry in value.items()) + "}"
     if isinstance(value, tuple):
         return "[" + ", ".join(map(_format_value, value)) + "]"
-    if value == math.inf:
-        return "inf"
     return json.dumps(value, ensure_ascii=False)

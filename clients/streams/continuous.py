@@ -5,8 +5,8 @@
 Events are collected for `buffering_s` and sent as one chunk. The response acknowledges all events of the POST, which
 ends after `post_items`, `post_bytes` or `post_s`, or on `flush`. Until then the publisher retains the events. If no
 response arrives, it sends them again with the same IDs, and the server drops those that it already has. So no
-event is lost, and none is duplicated while the server remembers its ID. The default of `post_items` is therefore
-well below the number of IDs that any server remembers by default.
+event is lost, and none is duplicated while the server remembers its ID. So a POST also ends after
+`MAX_UNACKNOWLEDGED_EVENTS`, which is well below the number of IDs that any server remembers by default.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from .urls import publish_url
 
 # Shared by all blocking publishers of the process.
 _SHARED_EVENT_LOOP_THREAD = EventLoopThread()
+MAX_UNACKNOWLEDGED_EVENTS = 1000
 _STREAM_MEDIA_TYPE = "application/ztreamy-stream"
 
 
@@ -47,7 +48,7 @@ class UnacknowledgedEventBuffer:
 
     def __init__(self, settings: StreamSettings) -> None:
         self._max_queued_events = settings.waiting_items
-        self._max_events_per_post = settings.post_items
+        self._max_events_per_post = min(settings.post_items, MAX_UNACKNOWLEDGED_EVENTS)
         self._max_bytes_per_post = settings.post_bytes
         self._queued_events: deque[bytes] = deque()
         self._posted_events: list[bytes] = []

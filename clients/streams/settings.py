@@ -23,7 +23,7 @@ class StreamSettings(ClientSettings):
         tracker_s: Timeout for the response of a tracker, or of a relay that it chose.
         trusted_redirects: Additional servers (`https://host:port`) that may receive the token after a redirect.
         post_items: Maximum number of events in one POST. A retry repeats them all, so the server must remember
-            that many IDs.
+            that many IDs. A continuous publisher sends at most 1,000.
         post_bytes: Maximum size of the events in one POST. A single larger event is still sent.
         post_s: Maximum duration of a continuous publisher's POST.
         buffering_s: Time for which a continuous publisher collects events for one chunk.
@@ -36,7 +36,7 @@ class StreamSettings(ClientSettings):
     region: str = ""
     tracker_s: float = 5.0
     trusted_redirects: tuple[str, ...] = ()
-    post_items: int = 1000
+    post_items: int = 10_000
     post_bytes: int = 8 * 1024 * 1024
     post_s: float = 10.0
     buffering_s: float = 0.05

@@ -1,7 +1,7 @@
 """The overlay node, which connects this process's streams to the links and the trackers.
 
-By default, a node joins its streams at the start and stays in them, because joining needs a tracker. If
-`relay.linger_s` is finite, it joins a stream only while the stream has local consumers or publishers, and for that time
+By default, a node joins its streams at the start and stays in them, because joining needs a tracker. With
+`relay.on_demand`, it joins a stream only while the stream has local consumers or publishers, and for `relay.linger_s`
 afterwards. It reports its other streams to the tracker by name, so that the tracker can send a stream's first
 consumer here.
 """
@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 import secrets
 import ssl
 import time
@@ -136,7 +135,7 @@ class RelayNode:
             config.chains,
         )
         self._tasks: list[asyncio.Task[None]] = []
-        self._stays_in_streams = math.isinf(config.linger_s)
+        self._stays_in_streams = not config.joins_on_demand
         self._is_closed = False
 
     async def start(self, streams_at: str = "") -> None:
@@ -160,7 +159,7 @@ class RelayNode:
     # The Replicator interface, called by streams.
 
     def add_stream(self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None) -> None:
-        """Register a local stream, and join it or offer it to the tracker, depending on `relay.linger_s`."""
+        """Register a local stream, and join it or offer it to the tracker, depending on `relay.on_demand`."""
         if self._is_closed or stream in self._memberships_by_stream:
             return
         forwarder = StreamForwarder(
@@ -564,7 +563,7 @@ class RelayNode:
         membership.event_forwarder.run_periodic_work()
         if membership.is_joined:
             membership.reconcile_neighbors()
-            if membership.is_idle(self._config.linger_s, self._config.kept_s):
+            if not self._stays_in_streams and membership.is_idle(self._config.linger_s, self._config.kept_s):
                 self._leave_stream(membership)
 
     def _close_idle_links(self, now: float) -> None:

@@ -11,7 +11,9 @@ from triplewire.broker.wire.event_json import decode_json_events
 from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, encode_event
 from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, SleepStep
 from triplewire.clients.streams import Item, StreamSettings
+from triplewire.clients.streams.continuous import MAX_UNACKNOWLEDGED_EVENTS
 from triplewire.clients.streams.publisher import PublishRequestFlows, split_into_batches
+from triplewire.gates.stream.history.evicted import MIN_REMEMBERED_EVENTS
 
 URL = "http://h/events/publish"
 
@@ -45,8 +47,9 @@ def test_json_requests_stay_within_the_token_limit_of_the_server():
     assert [event.event_id for event in received] == [event.event_id for event in events]
 
 
-def test_default_request_is_well_below_what_a_default_replay_buffer_holds():
-    assert StreamSettings().post_items <= StreamConfig().max_history_events / 2
+def test_default_request_is_well_below_what_a_default_server_remembers():
+    assert StreamSettings().post_items <= MIN_REMEMBERED_EVENTS
+    assert StreamConfig().max_history_events / 2 >= MAX_UNACKNOWLEDGED_EVENTS
     assert StreamSettings().post_bytes <= StreamConfig().history_bytes / 2
 
 

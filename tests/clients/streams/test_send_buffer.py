@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.streams.continuous import UnacknowledgedEventBuffer
+from triplewire.clients.streams.continuous import MAX_UNACKNOWLEDGED_EVENTS, UnacknowledgedEventBuffer
 from triplewire.clients.streams.settings import StreamSettings
 
 
@@ -93,3 +93,11 @@ def test_any_operation_sequence_sends_each_event_once(steps, most):
         buffer.acknowledge_post()
 
     assert sent == bytes(number for number, step in enumerate(steps) if step == "put")
+
+
+def test_request_has_few_enough_events_for_a_server_to_recognize_them_all():
+    buffer = send_buffer()
+    for _ in range(2 * MAX_UNACKNOWLEDGED_EVENTS):
+        buffer.enqueue(b"a")
+
+    assert len(buffer.move_queued_events_to_post()) == MAX_UNACKNOWLEDGED_EVENTS

@@ -718,7 +718,7 @@ async def test_neighbor_that_never_dials_is_reported_unreachable():
 
 
 async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(overlay):
-    bystander = await overlay.add("on-demand", linger_s=10.0)
+    bystander = await overlay.add("on-demand", on_demand=True)
     await overlay.linked()
     sink = RecordingSink()
     for name, recorder in (("n00", RecordingSink()), ("n01", sink)):
