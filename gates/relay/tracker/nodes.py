@@ -43,7 +43,7 @@ class NodeRecord:
     last_reported_status: NodeStatus
     client_access: Access
     last_seen_at: float
-    joined_streams: set[str] = field(default_factory=set)
+    joined_at_by_stream: dict[str, float] = field(default_factory=dict)
     join_refusal_reasons_by_stream: dict[str, str] = field(default_factory=dict)
     open_instruction_stream_count: int = 0
     has_opened_instruction_stream: bool = False

@@ -7,10 +7,15 @@ one node. Near ties are broken at random.
 
 A node without links has no events to deliver, and therefore looks attractively empty. It is chosen last if
 other nodes of the stream have links.
+
+A node that has just joined has fetched the recent events all at once, one publisher after the other. It cannot tell
+which of them a resuming consumer has passed, and would replay old ones. Such a consumer therefore goes to a node that
+was already in the stream at the consumer's position, if one has room.
 """
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Callable, Iterable, Sequence
 
@@ -44,14 +49,21 @@ class ConsumerRedirector:
         self._counters = counters
 
     def choose_node(
-        self, stream: str, region: str = "", avoid: Iterable[str] = (), *, count_as_load: bool = True
+        self,
+        stream: str,
+        region: str = "",
+        avoid: Iterable[str] = (),
+        *,
+        count_as_load: bool = True,
+        resumes_from: float = math.inf,
     ) -> tuple[str, str] | None:
         """Return the ID and stream URL of the best node for a consumer, or None if no node is available.
 
         `avoid` lists node IDs or stream URLs. With `count_as_load`, the consumer is added to the node's load.
+        `resumes_from` is the time from which a resuming consumer needs the events.
         """
         avoided = {*avoid}
-        candidate = self._choose_node_by_priority(stream, region, avoided)
+        candidate = self._choose_node_by_priority(stream, region, avoided, resumes_from)
         if candidate is None:
             self._counters.not_sent += 1
             return None
@@ -60,10 +72,13 @@ class ConsumerRedirector:
         self._counters.sent += 1
         return name, node.last_reported_status.streams_at
 
-    def _choose_node_by_priority(self, stream: str, region: str, avoided: set[str]) -> tuple[str, NodeRecord] | None:
-        """Choose a consumer's node, preferring one that is in the stream, has links, and has spare capacity.
+    def _choose_node_by_priority(
+        self, stream: str, region: str, avoided: set[str], resumes_from: float
+    ) -> tuple[str, NodeRecord] | None:
+        """Choose a consumer's node, preferring one that has links and spare capacity, and joined before `resumes_from`.
 
-        Next come a node that offers to join the stream, the least overloaded node, and a member without links.
+        Next come a newer member, a node that offers to join the stream, the least overloaded node, and a member
+        without links.
         """
         members = self._overlay_manager.list_node_ids_in_stream(stream)
         offering_nodes = self._node_table.list_nodes_offering_stream(stream)
@@ -71,8 +86,17 @@ class ConsumerRedirector:
         has_links = overlay.node_has_open_links if overlay is not None else _accept_any_node
         if not any(map(has_links, members)):  # The members have just joined, or there is only one.
             has_links = _accept_any_node
+
+        def is_established(name: str) -> bool:
+            node = self._node_table.get(name)
+            joined_at = node.joined_at_by_stream.get(stream, math.inf) if node is not None else math.inf
+            return joined_at <= resumes_from and has_links(name)
+
+        groups = [(members, has_links), (offering_nodes, _accept_any_node)]
+        if resumes_from < math.inf:
+            groups.insert(0, (members, is_established))
         full_candidates: list[tuple[str, NodeRecord]] = []
-        for node_ids, is_eligible in ((members, has_links), (offering_nodes, _accept_any_node)):
+        for node_ids, is_eligible in groups:
             candidate = self._choose_node_from_sample(stream, region, node_ids, avoided, is_eligible)
             if candidate is not None and candidate[1].consumer_load_fraction < 1.0:
                 return candidate

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import asdict
@@ -41,6 +42,8 @@ from .state import TrackerState
 NODE_ID_HEADER: Final = "Triplewire-Node"
 STREAM_DELIVERY_MODES: Final = ("stream", "compressed", "priority", "long-polling")
 _MAX_NODES_TO_AVOID_PER_REDIRECT: Final = 32
+# A node that has been in a stream for this long suits every resuming consumer. No overlap is longer.
+_MAX_NEW_NODE_AGE_S: Final = 60.0
 _TOPOLOGY_CACHE_TTL_S: Final = 1.0
 # Redirects of one client beyond this rate do not count as load. Otherwise it could make all nodes but its own look
 # full.
@@ -175,7 +178,9 @@ class OverlayRoutes:
             client_key, self._clock()
         )
         region = request.query_params.get("region", "")
-        target = self._tracker_state.consumer_redirector.choose_node(stream, region, avoid, count_as_load=count_as_load)
+        target = self._tracker_state.consumer_redirector.choose_node(
+            stream, region, avoid, count_as_load=count_as_load, resumes_from=self._find_replay_start(request)
+        )
         if target is None:
             raise Overloaded(f"no node serves the stream {stream!r:.200} just now", code="no_node")
         node, base_url = target
@@ -183,6 +188,17 @@ class OverlayRoutes:
         location = f"{base_url}/{quote(stream)}/{mode}" + (f"?{forwarded_query}" if forwarded_query else "")
         headers = {"Location": location, NODE_ID_HEADER: node, "Cache-Control": "no-store"}
         return Response(status_code=307, headers=headers)
+
+    def _find_replay_start(self, request: Request) -> float:
+        """Return the time from which a consumer asks for past events, or infinity if it does not resume."""
+        parameters = request.query_params
+        if not parameters.get("last-seen"):
+            return math.inf
+        try:
+            replay_s = float(parameters["away"]) + float(parameters.get("overlap", 0))
+        except (KeyError, ValueError):  # The relay reports invalid values.
+            replay_s = math.inf
+        return self._clock() - min(_MAX_NEW_NODE_AGE_S, replay_s)
 
     async def list_streams(self, request: Request) -> Response:
         """List the streams that have nodes, with their numbers of nodes, consumers and publishers."""

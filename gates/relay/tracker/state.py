@@ -108,7 +108,7 @@ class TrackerState:
             self.counters.late += 1
             return self._build_node_instructions(node_id, record)
         self.counters.statuses += 1
-        for stream in record.joined_streams - status.streams.keys():
+        for stream in record.joined_at_by_stream.keys() - status.streams.keys():
             self._remove_node_from_stream(node_id, record, stream, now)
         record.join_refusal_reasons_by_stream = {}
         for stream, stream_status in status.streams.items():
@@ -116,7 +116,7 @@ class TrackerState:
             if refusal:
                 record.join_refusal_reasons_by_stream[stream] = refusal
                 self._remove_node_from_stream(node_id, record, stream, now)
-            elif stream in record.joined_streams or self._try_add_node_to_stream(node_id, record, stream, now):
+            elif stream in record.joined_at_by_stream or self._try_add_node_to_stream(node_id, record, stream, now):
                 self._schedule_instruction_pushes(
                     self.overlay_manager.handle_node_status(node_id, stream, stream_status, now), now
                 )
@@ -133,7 +133,7 @@ class TrackerState:
         record = self.nodes.get(node_id)
         if record is None:
             return False
-        for stream in list(record.joined_streams):
+        for stream in list(record.joined_at_by_stream):
             self._remove_node_from_stream(node_id, record, stream, now)
         self.nodes.remove(node_id)
         self._unsent_change_times_by_node.pop(node_id, None)
@@ -243,9 +243,9 @@ class TrackerState:
 
     def _get_join_refusal_reason(self, stream: str, record: NodeRecord) -> str:
         refusal = self._access_policy.get_join_refusal_reason(stream, record.client_access)
-        if refusal or stream in record.joined_streams:
+        if refusal or stream in record.joined_at_by_stream:
             return refusal
-        if len(record.joined_streams) >= self._config.node_streams:
+        if len(record.joined_at_by_stream) >= self._config.node_streams:
             return f"the node is in {self._config.node_streams} streams already (tracker.node_streams)"
         if self.overlay_manager.get_overlay(stream) is not None or self._access_policy.is_stream_registered(stream):
             return ""
@@ -271,14 +271,14 @@ class TrackerState:
             return False
         if is_counted:
             self._client_join_rate_limiter.consume_allowance((owner, stream), 1.0, now)
-        record.joined_streams.add(stream)
+        record.joined_at_by_stream[stream] = now
         self._streams_per_client_quota.acquire(stream, record.owning_client)
         self.counters.joins += 1
         return True
 
     def _remove_node_from_stream(self, node_id: str, record: NodeRecord, stream: str, now: float) -> None:
-        if stream in record.joined_streams:
-            record.joined_streams.discard(stream)
+        if stream in record.joined_at_by_stream:
+            del record.joined_at_by_stream[stream]
             self._streams_per_client_quota.release(stream, record.owning_client)
             self.counters.leaves += 1
             self._schedule_instruction_pushes(self.overlay_manager.remove_node_from_stream(node_id, stream, now), now)
@@ -296,7 +296,7 @@ class TrackerState:
             stream: StreamInstructions(self.overlay_manager.next_instruction_number(), refused=refusal)
             for stream, refusal in record.join_refusal_reasons_by_stream.items()
         }
-        for stream in record.joined_streams if self._access_policy.is_registry_loaded else ():
+        for stream in record.joined_at_by_stream if self._access_policy.is_registry_loaded else ():
             overlay = self.overlay_manager.get_overlay_or_raise(stream)
             # In a grace period, repeat the node's earlier instructions. If it has none, leave the stream out, so
             # that it keeps its links.

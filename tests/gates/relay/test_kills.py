@@ -199,7 +199,7 @@ async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_cou
             await overlay.add(f"n{number:02d}")
         original_nodes = [*overlay.nodes]
         poster = await stack.enter_async_context(SteadyPublisher(relays.at(first), "poster"))
-        for name in others:  # a relay joins the stream when its first consumer arrives
+        for name in others:  # until each relay receives events
             async with RecordingConsumer(relays.at(name)) as reader:
                 await until(lambda: reader.given)
         readers = [

@@ -848,6 +848,25 @@ def test_only_nodes_in_a_stream_get_a_ticket_to_connect_to_its_publishing_node()
 # Redirects of consumers.
 
 
+def test_resuming_consumers_are_redirected_to_nodes_that_joined_before_their_position():
+    world = TrackerSimulation()
+    world.join("old", region="far")
+    world.step(1.0)
+    position = world.now
+    world.step(1.0)
+    world.join("new", region="near")
+    world.settle()
+
+    def choose(**options):
+        redirector = world.tracking.consumer_redirector
+        return {redirector.choose_node("S", "near", count_as_load=False, **options)[0] for _ in range(20)}
+
+    assert "new" in choose()
+    assert "new" in choose(resumes_from=world.now)
+    assert choose(resumes_from=position) == {"old"}
+    assert choose(resumes_from=position, avoid=["old"]) == {"new"}
+
+
 def test_consumers_are_redirected_to_nodes_in_the_stream_before_nodes_that_only_offer_it():
     world = TrackerSimulation()
     assert world.tracking.consumer_redirector.choose_node("S") is None
