@@ -92,7 +92,10 @@ class ConsumerRedirector:
             joined_at = node.joined_at_by_stream.get(stream, math.inf) if node is not None else math.inf
             return joined_at <= resumes_from and has_links(name)
 
-        groups = [(members, has_links), (offering_nodes, _accept_any_node)]
+        groups: list[tuple[list[str], Callable[[str], bool]]] = [
+            (members, has_links),
+            (offering_nodes, _accept_any_node),
+        ]
         if resumes_from < math.inf:
             groups.insert(0, (members, is_established))
         full_candidates: list[tuple[str, NodeRecord]] = []
