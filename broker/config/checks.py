@@ -72,13 +72,17 @@ def _check_server_urls(config: Config) -> None:
     problems.raise_if_any()
 
 
+def _check_name_in_url(name: str, path: str) -> None:
+    if not _NAME_IN_URL_PATTERN.fullmatch(name):
+        raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
+
+
 def _check_named_updates(config: Config) -> None:
     for name, section in config.updates.items():
         if not section.is_enabled:
             continue
         path = f"updates.{name}"
-        if not _NAME_IN_URL_PATTERN.fullmatch(name):
-            raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
+        _check_name_in_url(name, path)
         if (section.jsap or section.id) if section.update else (section.types or not section.jsap):
             raise InvalidSetting(path, "set either update with its types, or jsap with an optional id")
 
@@ -122,8 +126,7 @@ def _check_histories(config: Config) -> None:
         if not history.is_enabled:
             continue
         path = f"history.{name}"
-        if not _NAME_IN_URL_PATTERN.fullmatch(name):
-            raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
+        _check_name_in_url(name, path)
         if name.lower() in file_names:  # some file systems ignore case
             raise InvalidSetting(path, "the name differs from another history's only in case")
         file_names.add(name.lower())
