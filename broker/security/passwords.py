@@ -35,7 +35,7 @@ class PasswordLogin(NamedTuple):
 
 
 class PasswordChecker(Protocol):
-    """The interface to whoever has the clients' secrets: this broker, or a follower's leader."""
+    """Checks client secrets, either locally or at a follower's leader."""
 
     async def check_password(self, credentials: Credentials, address: str) -> PasswordLogin | None:
         """Return the client that the credentials belong to, or None if they are wrong.

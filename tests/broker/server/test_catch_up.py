@@ -1,4 +1,4 @@
-"""A start pages nobody about working sensors, and still reports a dead one. The settings are those of the manual."""
+"""With the settings of the manual, a restart raises an alarm for a dead sensor, and none for working ones."""
 
 from __future__ import annotations
 
