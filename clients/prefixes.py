@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.jsap.prologue import prefixes_declared_at_start, used_prefixes
 
 _UNQUOTED_LITERAL_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}

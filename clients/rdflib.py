@@ -20,8 +20,8 @@ from rdflib.plugins.stores.memory import SimpleMemory
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Notification, Query, Row, Term
-from triplewire.broker.namespaces import XSD_STRING
 from triplewire.broker.sparql.texts import first_keyword
+from triplewire.broker.values.namespaces import XSD_STRING
 from triplewire.clients.callbacks import CallbackOptions
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url

@@ -12,8 +12,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from . import entries as parts
 from .check_entries import Problem, check_query_or_update, line_and_column, make_error, make_warning

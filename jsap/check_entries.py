@@ -14,12 +14,12 @@ from pyoxigraph import Store
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.lexer import is_variable_name, replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_keyword
 from triplewire.broker.sparql.validation import check_syntax
+from triplewire.broker.values.namespaces import XSD
 
 from . import prologue, variable_scan
 from .entries import Entry

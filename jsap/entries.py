@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from .documents import GRAPH_URI_KEYS
 from .endpoints import HTTP_PROTOCOL_KEY, SUBSCRIBE_PROTOCOL_KEY

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Self, SupportsIndex
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 from .lexical import to_lexical_form
 

@@ -18,8 +18,8 @@ from typing import Any, Final
 from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.values.namespaces import RDF, XSD
 
 from .exact_values import ValueWithOriginalLiteral
 from .lexical import fits_oxigraph_decimal, to_lexical_form, validate_lexical_form

@@ -15,7 +15,7 @@ from heapq import heapify, heappop, heappush
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 NS_PER_SECOND = 10**9
 _TIMESTAMP_PATTERN = re.compile(

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
 COMPARISON_OPERATORS = {

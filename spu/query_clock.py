@@ -26,8 +26,8 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.errors import TooManyRowsForCore
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
-from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import CalendarPeriod
 from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute

@@ -24,8 +24,8 @@ from typing import NamedTuple
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.workarounds.products import convert_to_double
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.broker.wire.sort_keys import encode_term
 
 from .numbers import DOUBLE, FLOAT, ROUNDING_TOLERANCE, parse_number

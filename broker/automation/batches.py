@@ -26,12 +26,12 @@ from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
 from triplewire.broker.derived_graphs import DerivedKind, parse_derived_graph
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.namespaces import SHACL
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import Reasoner
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.plan import Solution
 from triplewire.broker.update.staged import PendingQuadChanges
+from triplewire.broker.values.namespaces import SHACL
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern
 
 from .loops import is_term_stored

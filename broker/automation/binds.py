@@ -10,12 +10,12 @@ from typing import Any
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.update.plan import Solution, evaluate_select_query
+from triplewire.broker.values.namespaces import XSD
 
 _GET_VALUE_FUNCTION = NamedNode(f"{placeholders.IRI_NAMESPACE}solution-value")
 _XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")

@@ -6,12 +6,12 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
 from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
-from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.model import GraphName, QuadMatcher
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.broker.values.durations import parse_duration_ns
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
 from .parts import SubjectInGraph

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadMatcher, Row, Term
-from triplewire.broker.namespaces import SHACL
+from triplewire.broker.values.namespaces import SHACL
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
 # Forgetting more entries than this only delays the detection of a loop.

@@ -13,7 +13,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.model import GraphName
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 
 SubjectInGraph: TypeAlias = tuple[Any, GraphName]
 

@@ -27,8 +27,8 @@ from pyoxigraph import Quad, QueryResultsFormat, QuerySolutions
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .expiry_queue import ExpiryQueue

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin

@@ -8,11 +8,11 @@ from dataclasses import replace
 from functools import partial
 
 from triplewire.broker.config import Config
-from triplewire.broker.durations import parse_duration_ns
 from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.prologue import format_prefix_declarations, is_valid_prefix_name, select_used_prefixes
+from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder, analyze_query
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.cost_warnings import WarningKind, find_cost_warnings

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from triplewire.broker.errors import Gone, RequestTooLarge
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.aggregates import SERIES_COLUMN
 
 from .aggregation import Aggregation

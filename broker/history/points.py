@@ -16,7 +16,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_WITHOUT_ZONE = EPOCH.replace(tzinfo=None)

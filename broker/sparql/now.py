@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pyoxigraph
 
-from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from .lexer import IRI_REGEX, tokens
 

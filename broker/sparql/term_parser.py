@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import NoReturn
 
 from triplewire.broker.errors import QueryTooComplex
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 from . import diagnosis, placeholders
 from .lexer import KEYWORDS, Token, tokens

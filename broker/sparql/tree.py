@@ -12,7 +12,7 @@ from enum import Enum, auto
 from itertools import count, islice, pairwise
 from typing import TypeAlias
 
-from triplewire.broker.namespaces import RDF, XSD
+from triplewire.broker.values.namespaces import RDF, XSD
 
 RDF_TYPE = f"<{RDF}type>"
 AGGREGATES = frozenset({"COUNT", "SUM", "MIN", "MAX", "AVG", "SAMPLE", "GROUP_CONCAT"})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 
 from .term_parser import IRI_START_TOKENS, LITERAL_START_TOKENS, TermParser
 from .tree import (

@@ -17,8 +17,8 @@ from urllib.parse import quote
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import tree
+from triplewire.broker.values.namespaces import XSD
 
 from .canonical import canonicalize_literal, may_be_noncanonical
 from .overlay import NeedsGeneralPlannerError

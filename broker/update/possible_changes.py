@@ -36,7 +36,6 @@ from triplewire.broker.model import (
     Term,
     Update,
 )
-from triplewire.broker.namespaces import VIRTUAL_GRAPH_PREFIXES
 from triplewire.broker.sparql.parser import parse_group_pattern
 from triplewire.broker.sparql.prologue import format_prefix_declarations
 from triplewire.broker.sparql.tree import (
@@ -47,6 +46,7 @@ from triplewire.broker.sparql.tree import (
     Service,
     walk,
 )
+from triplewire.broker.values.namespaces import VIRTUAL_GRAPH_PREFIXES
 
 from .canonical import canonicalize_quads
 from .operations import (

@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.model import ElementOutcome
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 from .effects import Effect
 

@@ -19,7 +19,6 @@ from typing import NamedTuple, Self
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import RDF
 from triplewire.broker.sparql.lexer import STRING_REGEX_BY_QUOTES
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS
 from triplewire.broker.sparql.prologue import Prologue
@@ -28,6 +27,7 @@ from triplewire.broker.sparql.shapes import (
     get_prologue_after_declarations,
     read_leading_declarations,
 )
+from triplewire.broker.values.namespaces import RDF
 
 from .canonical import canonicalize_literal, parse_canonical_number
 from .templates import parse_constant

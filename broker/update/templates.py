@@ -21,11 +21,11 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import EngineError
 from triplewire.broker.model import GraphName, Term
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme
 from triplewire.broker.sparql.trig import OMITTED_TERM, has_omitted_term
+from triplewire.broker.values.namespaces import XSD
 
 _NUMBER_REGEXES_AND_DATATYPES = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode(f"{XSD}integer")),

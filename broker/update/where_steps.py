@@ -17,8 +17,8 @@ from typing import Any, TypeAlias
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode
 
-from triplewire.broker.namespaces import RDF
 from triplewire.broker.sparql import tree
+from triplewire.broker.values.namespaces import RDF
 
 from .canonical import canonicalize_literal
 from .expressions import Slots, compile_condition, compile_value

@@ -12,9 +12,9 @@ from typing import TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.regex.pattern import Pattern
 from triplewire.broker.sparql.regex.syntax import PatternError
+from triplewire.broker.values.namespaces import XSD
 
 from .literals import compare_terms, has_datatype
 from .paths import PropertyPath, Step

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import SHACL
+from triplewire.broker.values.namespaces import SHACL
 
 from .shapes_graph import ShapesGraph
 from .vocabulary import DESCRIPTIVE_PROPERTIES, REIFIES, sh

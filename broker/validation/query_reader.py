@@ -13,10 +13,10 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import OWL
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tree import Select
+from triplewire.broker.values.namespaces import OWL
 
 from .components import Parameter
 from .omissions import Cause, Omissions

@@ -13,7 +13,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.config import LimitsConfig, ValidationConfig
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import OWL, RDFS, SHACL
+from triplewire.broker.values.namespaces import OWL, RDFS, SHACL
 
 from .components import (
     CONDITION_BUILDERS,

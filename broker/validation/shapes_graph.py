@@ -13,9 +13,9 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import SHACL, STANDARD_PREFIXES, XSD
 from triplewire.broker.rdf_files import describe_parse_error, detect_format, read_rdf_file
 from triplewire.broker.update.canonical import canonicalize_quads
+from triplewire.broker.values.namespaces import SHACL, STANDARD_PREFIXES, XSD
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.plain_json import is_plain_json
 

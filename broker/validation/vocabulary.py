@@ -6,7 +6,7 @@ from functools import cache
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.namespaces import RDF, RDFS, SHACL
+from triplewire.broker.values.namespaces import RDF, RDFS, SHACL
 
 TYPE = NamedNode(f"{RDF}type")
 FIRST = NamedNode(f"{RDF}first")

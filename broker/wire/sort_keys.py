@@ -27,7 +27,7 @@ from typing import NamedTuple
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Row, Term
-from triplewire.broker.namespaces import RDF, XSD, XSD_STRING
+from triplewire.broker.values.namespaces import RDF, XSD, XSD_STRING
 
 SORT_COLUMN_PREFIX = "_triplewire_sort"
 SORT_KEY_FUNCTION = NamedNode("urn:x-triplewire:sort-key")

@@ -10,8 +10,8 @@ from pathlib import Path
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
 
 from triplewire.broker.derived_graphs import is_derived_graph
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.rdf_files import open_rdf_file
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.broker.wire.dumps import DumpMarkers
 
 # Any usual way to abbreviate the name of one of the broker's own graphs leaves this part of it in the file.

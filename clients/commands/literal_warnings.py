@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from pyoxigraph import Literal, RdfFormat, parse
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.rdf_files import open_rdf_file
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.lexical import INTEGER_DATATYPES
 
 _SCAN_BYTES = 1 << 20

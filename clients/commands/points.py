@@ -14,8 +14,8 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import click
 from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_results
 
-from triplewire.broker.durations import Duration, parse_duration
 from triplewire.broker.errors import HistoryIncomplete
+from triplewire.broker.values.durations import Duration, parse_duration
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows

@@ -30,9 +30,9 @@ from triplewire.broker.derived_graphs import (
 )
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import SHACL
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rights import parse_graph_name
+from triplewire.broker.values.namespaces import SHACL
 from triplewire.broker.wire.serializers import keep_carriage_returns
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.sparql import SparqlClient

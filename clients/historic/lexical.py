@@ -6,7 +6,7 @@ because the two languages escape them differently.
 
 from __future__ import annotations
 
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 
 SOSA = "http://www.w3.org/ns/sosa/"
 RDF_TYPE = f"<{RDF}type>"

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
-from triplewire.broker.namespaces import RDF, RDFS
+from triplewire.broker.values.namespaces import RDF, RDFS
 
 from .geometries import GEOSPARQL
 from .plan import ConstantTerm, MappingPlan

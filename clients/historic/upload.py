@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.plain.evaluation import Quad
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections

@@ -14,7 +14,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Notification, Row, Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.live_query import LiveQuery
 

@@ -30,7 +30,7 @@ import pandas as pd
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Bindings, Query, Row, Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.authorization import Authorization

@@ -24,7 +24,7 @@ from typing import Any, TypeAlias
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.json_members import get_object, get_string, join_dotted_path
 
 Groups: TypeAlias = Mapping[str, str]

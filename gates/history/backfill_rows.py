@@ -26,7 +26,7 @@ from triplewire.broker.history.points import (
     read_time,
 )
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 from .csv_terms import StoredTerms
 from .plain_rows import parse_plain_rows

@@ -11,7 +11,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from triplewire.broker.history.points import Value, format_value, parse_key, parse_term
 from triplewire.broker.history.reading import HistorySnapshot, Series
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 _MAX_CACHED_VALUES = 4096
 _STRING = NamedNode(f"{XSD}string")

@@ -16,7 +16,7 @@ from datetime import datetime
 from itertools import groupby, islice
 
 from triplewire.broker.history.points import EPOCH, MICROSECOND, Value, encode_double
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 _BLOCK_BYTES = 32 << 10
 _TIME = r"[12]\d\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z"

@@ -13,7 +13,7 @@ from typing import Any
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.gates.connectors.conversion.documents import parse_decimal
 from triplewire.jsap.lexical import INTEGER_DATATYPES, validate_lexical_form

@@ -6,8 +6,8 @@ import json
 from collections.abc import Callable
 
 from triplewire.broker.errors import MethodNotAllowed
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.rights import Scope
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 

@@ -25,9 +25,9 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
 )
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.namespaces import RDF
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.text_files import BOM
+from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.media import (
     GRAPH_FORMATS,
     JSON_RESULTS_FORMAT,

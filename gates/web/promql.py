@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Protocol, TypeAlias
 
-from triplewire.broker.durations import parse_duration_ns
+from triplewire.broker.values.durations import parse_duration_ns
 
 Labels: TypeAlias = frozenset[tuple[str, str]]
 InstantVector: TypeAlias = "dict[Labels, float]"

@@ -16,8 +16,6 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from triplewire.broker.durations import parse_xsd_duration_ns
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
@@ -33,6 +31,8 @@ from triplewire.broker.sparql.tree import (
     Variable,
     walk,
 )
+from triplewire.broker.values.durations import parse_xsd_duration_ns
+from triplewire.broker.values.namespaces import XSD
 
 _COMPARISON_OPERATORS = frozenset({"=", "!=", "<", ">", "<=", ">="})
 # Functions whose result is one of the values that they are given.

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.namespaces import VIRTUAL_GRAPH_PREFIXES
 from triplewire.broker.sparql.tree import FunctionCall, TreeNode, walk
+from triplewire.broker.values.namespaces import VIRTUAL_GRAPH_PREFIXES
 
 from .analysis import QueryAnalysis, analyze_query
 from .reasons import FullEvaluationReason

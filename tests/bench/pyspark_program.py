@@ -7,7 +7,7 @@ duplicates, and makes no report.
 import sys
 from pathlib import Path
 
-from triplewire.broker.namespaces import RDF, XSD
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.spark.session import spark_session
 

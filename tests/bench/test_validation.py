@@ -20,7 +20,7 @@ from support.building import find_soda_hall_files
 from support.following import rows
 from support.validation import to_rdflib, write_core_shapes
 
-from triplewire.broker.namespaces import RDFS, SHACL
+from triplewire.broker.values.namespaces import RDFS, SHACL
 
 pytestmark = pytest.mark.timeout(900)
 

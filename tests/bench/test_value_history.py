@@ -24,7 +24,7 @@ from support.value_histories import EX, OBSERVATIONS, VALUES
 from triplewire.broker.history.change import Change
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position, encode_value, parse_time
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 
 HOURS = 365 * 24
 HOURS_PER_COMMIT = 120

@@ -13,8 +13,8 @@ import pytest
 from support.dashboard_files import CASES, generate_files
 from support.examples import examples
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.dashboards.check import SCHEMA
 from triplewire.clients.dashboards.files import check_file, format_file
 from triplewire.jsap.forced_bindings import bind

@@ -20,7 +20,7 @@ from support.stores import EX
 from support.validation import PROLOGUE, SENSOR_SHAPE, write_shapes
 from support.waiting import wait_until
 
-from triplewire.broker.namespaces import SHACL
+from triplewire.broker.values.namespaces import SHACL
 
 pytestmark = pytest.mark.slow
 PHONE = {"width": 375, "height": 720}

@@ -3,7 +3,7 @@
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.prefixes import TermFormatter
 
 FORMATTER = TermFormatter({"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"})

@@ -22,7 +22,7 @@ from support.subscriber import AccumulatedResults, Subscriber, bag
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients import cli
 
 SETTINGS = (

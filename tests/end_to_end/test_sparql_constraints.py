@@ -14,7 +14,7 @@ from support.stores import EX
 from support.validation import SENSOR_SHAPE, write_shapes
 from support.waiting import wait_until
 
-from triplewire.broker.namespaces import SHACL
+from triplewire.broker.values.namespaces import SHACL
 from triplewire.clients import cli
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from support.automation import AutomatedBroker
 from support.building import SODA, find_soda_hall_files, install_brick_tools
 
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
-from triplewire.broker.namespaces import OWL, RDF
+from triplewire.broker.values.namespaces import OWL, RDF
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.syntax_errors import key_phrase
 
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.jsap.check_entries import check_query_or_update, map_offset_to_unedited_text
 from triplewire.jsap.entries import read_query_or_update
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.jsap.check import (
     check_graph_iris,
     check_host,

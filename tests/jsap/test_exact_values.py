@@ -12,7 +12,7 @@ import pandas as pd
 import pyoxigraph as ox
 import pytest
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.terms import ForcedBinding, format_term
 from triplewire.jsap.values import to_python_value
 

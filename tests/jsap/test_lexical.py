@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.check_entries import is_valid_lexical_form
 from triplewire.jsap.lexical import to_lexical_form
 from triplewire.jsap.terms import ForcedBinding, format_term

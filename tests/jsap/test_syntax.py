@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.check_entries import (
     find_query_syntax_error,
     find_update_syntax_error,

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.lexical import to_lexical_form
 from triplewire.jsap.values import Iri, Text, convert_rdflib_or_numpy_value, to_python_value
 

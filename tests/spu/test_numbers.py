@@ -11,7 +11,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Store
 from support.examples import examples
 from support.stores import embedded
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.functions import get_comparison
 from triplewire.spu.dataflow.run import Budget, Run
 from triplewire.spu.numbers import COMPARISON_OPERATORS, parse_number

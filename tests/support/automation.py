@@ -21,10 +21,10 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import EvaluationTooSlow, StoreError
 from triplewire.broker.model import ClockTick, CoreRequestOutcome, OffloadedTaskDone
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.server.parts.automation import AutomationPart
 from triplewire.broker.server.parts.section_digests import SectionDigests
 from triplewire.broker.server.stores import open_store
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from .clocked import ANALYSE, SECOND, START, ManualClockCore
 from .stores import EX

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, serialize
 
-from triplewire.broker.namespaces import RDF, XSD
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import re
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall
+from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
 from .products import is_product

@@ -22,8 +22,8 @@ from typing import NamedTuple, TypeGuard
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
+from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
 

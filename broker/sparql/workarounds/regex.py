@@ -24,7 +24,6 @@ from typing import NamedTuple
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.errors import UnsupportedPattern
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.regex import oxigraph
 from triplewire.broker.sparql.regex.pattern import (
     MAX_CACHED_PATTERNS,
@@ -35,6 +34,7 @@ from triplewire.broker.sparql.regex.pattern import (
 )
 from triplewire.broker.sparql.regex.syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tokens
 from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode
+from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
 

@@ -21,7 +21,6 @@ from typing import Any, TypeGuard, cast
 
 from pyoxigraph import Literal, NamedNode, Store
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.tree import (
     BinaryOperationChain,
     Expression,
@@ -31,6 +30,7 @@ from triplewire.broker.sparql.tree import (
     UnaryOperation,
     Variable,
 )
+from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
 from .products import is_product

@@ -13,7 +13,7 @@ from typing import IO, Any
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.prefixes import escape_control_characters
 
 OUTPUT_FORMATS = ("table", "csv", "json")

@@ -23,7 +23,7 @@ from typing import Final, Literal, TypeAlias
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
-from triplewire.broker.namespaces import RDFS, XSD
+from triplewire.broker.values.namespaces import RDFS, XSD
 from triplewire.clients.historic.lexical import RDF_TYPE, SOSA
 from triplewire.clients.historic.parts.output import PartFileSettings, PartsManifest
 from triplewire.clients.historic.parts.parts import write_nquads_part_files

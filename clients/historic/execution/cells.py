@@ -16,7 +16,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic import geometries
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, RowRejectionReason, TimeFormat, ValueFormat

@@ -13,7 +13,7 @@ from typing import Final
 from pyspark.sql import Column
 from pyspark.sql import functions as F
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.plan import NumberFormat
 
 FLOAT_DATATYPES: Final = frozenset((f"{XSD}double", f"{XSD}float"))

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeAlias
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.lexical import LANGUAGE_TAG_PATTERN, SCHEME_PATTERN, skolem_iri_prefix
 from triplewire.clients.historic.plan import (

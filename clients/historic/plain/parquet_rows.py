@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema, open_parquet_file
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Self
 from urllib.parse import quote
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, PercentEncoding, RowRejectionReason
 

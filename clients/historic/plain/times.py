@@ -10,7 +10,7 @@ from decimal import Decimal
 from functools import lru_cache
 from zoneinfo import ZoneInfo
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.time_patterns import make_leading_zeros_optional
 from triplewire.clients.historic.plan import RowRejectionReason, TimeFormat

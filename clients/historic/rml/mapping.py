@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pyoxigraph import BlankNode, NamedNode
 
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.plan import (
     ConstantTerm,

@@ -18,7 +18,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Final
 
-from triplewire.broker.namespaces import RDF, RDFS, XSD
+from triplewire.broker.values.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (

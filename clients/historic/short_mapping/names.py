@@ -20,7 +20,7 @@ from functools import partial
 from typing import TypeAlias
 from urllib.parse import quote
 
-from triplewire.broker.namespaces import RDF, RDFS, XSD
+from triplewire.broker.values.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA

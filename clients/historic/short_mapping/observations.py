@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from triplewire.broker.namespaces import RDF, XSD
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.clients.historic.errors import MappingProblem
 from triplewire.clients.historic.execution.time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
 from triplewire.clients.historic.lexical import SOSA

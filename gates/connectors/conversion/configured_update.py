@@ -11,11 +11,11 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
-from triplewire.broker.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.broker.sparql.prologue import Prologue, has_scheme, read_declarations
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.operations import InsertOrDeleteDataOperation, ModifyOperation, parse_operations
 from triplewire.broker.update.validation import validate_update
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.jsap.check_entries import make_sample_binding_values
 from triplewire.jsap.forced_bindings import format_did_you_mean_hint, format_similar_or_all_names_hint
 from triplewire.jsap.lexical import XSD_DATATYPE_NAMES

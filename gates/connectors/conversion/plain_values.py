@@ -13,9 +13,9 @@ from typing import TypeAlias
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.update.canonical import is_canonical_number
 from triplewire.broker.update.templates import parse_constant
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.terms import ForcedBinding, expand_iri
 
 _TextAndTerm: TypeAlias = tuple[str, NamedNode | Literal]

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.namespaces import RDF, XSD
+from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.jsap.lexical import INTEGER_DATATYPES
 from triplewire.jsap.terms import ForcedBinding, expand_iri

@@ -27,7 +27,7 @@ from urllib.parse import urlsplit
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 
 RegistryTriples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 

@@ -23,7 +23,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.values.namespaces import RDF
 
 from .ask_filter import parse_ask_filter
 from .index_keys import (

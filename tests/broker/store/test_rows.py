@@ -7,9 +7,9 @@ from random import Random
 import pytest
 from pyoxigraph import BaseDirection, BlankNode, Literal, NamedNode, Quad, Store, Triple
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.store import rows
+from triplewire.broker.values.namespaces import XSD
 
 PREDICATE = NamedNode("urn:p")
 TEXTS = ["1", "-0", "+1", "1.", ".5", "1.0", "1e0", "1.e1", "9" * 30, "true", "NaN", "", " ", "#", "é😀"]

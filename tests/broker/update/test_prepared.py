@@ -17,11 +17,11 @@ from support.examples import slow_after
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.store.cached_view import CachedStoreView
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
+from triplewire.broker.values.namespaces import XSD
 
 CONFIG = SparqlConfig(prefixes={"e": "urn:", "load": "urn:", "xsd": XSD})
 EXAMPLES_PER_SEED = 250

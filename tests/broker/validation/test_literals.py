@@ -6,9 +6,9 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 from support.validation import parse_turtle
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.update.canonical import canonicalize_literal, canonicalize_quads
 from triplewire.broker.validation.literals import compare_terms, has_datatype
+from triplewire.broker.values.namespaces import XSD
 
 
 def store(turtle):

@@ -29,12 +29,12 @@ from triplewire.broker.config import LimitsConfig, ValidationConfig
 from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
-from triplewire.broker.namespaces import SHACL
 from triplewire.broker.validation.data_graph import DataGraph, GraphChanges, StoreReader
 from triplewire.broker.validation.interpreter import Interpreter
 from triplewire.broker.validation.paths import Step
 from triplewire.broker.validation.reader import load_shapes
 from triplewire.broker.validation.shapes import Check
+from triplewire.broker.values.namespaces import SHACL
 
 GRAPH, OTHER_GRAPH = NamedNode(f"{EX}g"), NamedNode(f"{EX}h")
 REPORT = DerivedKind.REPORT.name_graph(GRAPH)

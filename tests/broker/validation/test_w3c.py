@@ -14,8 +14,8 @@ from support.validation import ValidatingBroker, summarize_results
 from triplewire.broker.derived_graphs import REPORT_GRAPH
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
-from triplewire.broker.namespaces import SHACL
 from triplewire.broker.update.canonical import canonicalize_quads
+from triplewire.broker.values.namespaces import SHACL
 
 pytestmark = pytest.mark.needs_data("shacl")
 

@@ -7,8 +7,8 @@ import gzip
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store, serialize
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.rdf_files import RDF_FORMATS
+from triplewire.broker.values.namespaces import XSD
 from triplewire.clients import cli
 from triplewire.clients.commands.literal_warnings import find_literal_warnings
 from triplewire.jsap.lexical import XSD_DATATYPE_NAMES

@@ -9,7 +9,7 @@ import pytest
 
 from triplewire.broker.errors import MalformedRequest, RequestTooLarge
 from triplewire.broker.history.points import encode_value
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.history.backfill_rows import MAX_BACKFILL_ROWS, BackfillParser
 
 HEADER = "?key\t?time\t?value\n"

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.history.backfill_rows import BackfillParser
 from triplewire.gates.history.plain_rows import parse_plain_rows
 

@@ -12,7 +12,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store
 from support.counting_core import CountingCore
 from support.examples import examples
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.parameters import ParameterRow, ParameterTable, Threshold
 from triplewire.spu.numbers import COMPARISON_OPERATORS
 

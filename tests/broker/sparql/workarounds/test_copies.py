@@ -30,9 +30,9 @@ from support.value_histories import history_arguments, read_points, update
 from support.waiting import wait_until
 
 from triplewire.broker.model import Query, Update
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)
 

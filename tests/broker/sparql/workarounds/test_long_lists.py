@@ -8,9 +8,9 @@ from random import Random
 import pytest
 from pyoxigraph import Store
 
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.values.namespaces import XSD
 
 PROLOGUE = f"BASE <http://e/a/> PREFIX xsd: <{XSD}> # {'too long to be cached ' * 200}\n"
 NAMES = [f"{letter}{number}" for letter in "aZé\uff21\U00010400" for number in range(120)]

@@ -14,11 +14,11 @@ from support.deep_expressions import UNCOPYABLE
 from support.stores import EX, PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Update
-from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql import workarounds
 from triplewire.broker.sparql.lexer import replace_text_spans
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.tree import Expression, Term, Variable, walk
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 DATA = """
     :a :n 1 ; :at '2020-01-01'^^xsd:date

@@ -13,8 +13,8 @@ from support.waiting import until
 
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.update.combined import combine_updates
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 from triplewire.gates.connectors.message import InputMessage
 

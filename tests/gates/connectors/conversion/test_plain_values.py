@@ -8,7 +8,7 @@ from random import Random
 import pyoxigraph
 import pytest
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.plain_values import choose_plain_converter
 from triplewire.jsap.terms import ForcedBinding, format_term
 

@@ -13,11 +13,11 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update
-from triplewire.broker.namespaces import XSD
 from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
 from triplewire.broker.update.split import SplitUpdateText
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.prepared_template import PreparedTemplate
 from triplewire.jsap.profile import Profile
 

@@ -22,7 +22,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Bindings, Query, SubscribeRequest, Update
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.dataflow.operators.totals import RunningTotals
 from triplewire.spu.units.unit import order_stored_rows

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.operators.totals import _MIN_MAX_FUNCTIONS, RunningTotals, running_totals_expressions
 from triplewire.spu.term_order import StoreEvaluationRequired, are_close, compare_close_numbers
 

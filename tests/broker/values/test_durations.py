@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from triplewire.broker.durations import Duration, parse_duration, parse_duration_ns, parse_xsd_duration_ns
+from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns, parse_xsd_duration_ns
 from triplewire.clients.commands.common import DurationParam
 
 SECONDS_BY_TEXT = {
