@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.broker import model
+from triplewire.broker.model import deltas
 from triplewire.spu.dataflow import codegen, detours, functions, network, path_loading, paths, tables, unit
 from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, sums, totals
 from triplewire.spu.lookups import neighbors
@@ -23,7 +23,7 @@ def set_tiny_limits(monkeypatch):
         (totals, "_VALUES_PER_SUCCESSOR", 2),
         (group_reader, "_MAX_OPTIONAL_VALUES", 6),
         (group_reader, "_MAX_GROUPS_LOADED_WITH_SUCCESSORS", 1),
-        (model, "_MAX_SMALL_DELTA_QUADS", 4),
+        (deltas, "_MAX_SMALL_DELTA_QUADS", 4),
         (neighbors, "MAX_NEIGHBORS", 4),
         (neighbors, "_MAX_CACHED_TERMS", 100),
         (tables, "MAX_CACHED_BUCKET_SIZE", 2),

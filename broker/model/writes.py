@@ -1,0 +1,215 @@
+"""Requests that change the dataset, and their results."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import Enum
+from itertools import chain
+from typing import Final, NamedTuple
+
+from triplewire.broker.rights import ALL_RIGHTS, GraphSet, Rights
+
+from .deltas import ElementOutcome, QuadCounts, QuadDelta
+
+
+class NamedCall(NamedTuple):
+    """A request to run an update of the broker's settings. `values` is the text of a JSON object."""
+
+    name: str
+    values: str
+
+
+@dataclass(slots=True, unsafe_hash=True)
+class Update:
+    """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
+
+    An update with an `idempotency_key` is applied once, however often it is sent
+    (`broker/store/idempotency.py`). The broker sets `sender_client_id`, the client that owns the key, and
+    `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load. With
+    `must_change`, the embedded store refuses an update that changes nothing, and so does not use up its key. The update
+    of an input also lists its `elements`.
+
+    An `is_trusted` update has its text from the settings. It may read and change every graph, but its sender learns
+    only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
+    text, but a `call`.
+
+    `is_internal` is as in `GraphStoreWrite`.
+    """
+
+    sparql: Final[str]
+    using_graphs: Final[tuple[str, ...]] = ()
+    using_named_graphs: Final[tuple[str, ...]] = ()
+    rights: Final[Rights] = ALL_RIGHTS
+    idempotency_key: Final[str] = ""
+    sender_client_id: Final[str] = ""
+    request_digest: Final[str] = ""
+    is_bulk: Final[bool] = False
+    must_change: Final[bool] = False
+    elements: Final[Elements | None] = field(default=None, compare=False, repr=False)
+    is_trusted: Final[bool] = False
+    call: Final[NamedCall | None] = None
+    is_internal: Final[bool] = False
+
+    @property
+    def planning_rights(self) -> Rights:
+        """The rights with which the update's operations are carried out."""
+        return ALL_RIGHTS if self.is_trusted else self.rights
+
+
+class Elements(NamedTuple):
+    """The parts of an input's update, for each of which the embedded store reports an outcome.
+
+    Attributes:
+        updates: One update for each element, all from the same template.
+        before: An update that precedes the elements.
+        times: The time of each element, if no element may replace a newer one.
+        must_match: Whether to write nothing, and not use up the idempotency key, if an element matches nothing.
+        is_trial: Whether to write nothing in any case, and only report the outcomes or the error.
+    """
+
+    updates: Sequence[Update]
+    before: Update | None = None
+    times: Sequence[datetime] = ()
+    must_match: bool = False
+    is_trial: bool = False
+
+
+class GraphStoreOperation(Enum):
+    """The operation that a Graph Store Protocol request performs on its graph."""
+
+    REPLACE = "PUT"
+    MERGE = "POST"
+    DROP = "DELETE"
+
+
+ANY_DIGEST = "*"  # matches a graph that exists
+
+
+class GraphPrecondition(NamedTuple):
+    """The condition of a Graph Store write, from If-Match and If-None-Match, in terms of digests of content.
+
+    Attributes:
+        graph: The IRI of the graph to check, "" for the default graph, or None for all that the client may read.
+        required_digests: The digests of which one must match, or None.
+        excluded_digests: The digests of which none may match.
+    """
+
+    graph: str | None
+    required_digests: Sequence[str] | None
+    excluded_digests: Sequence[str]
+
+    @property
+    def compares_digests(self) -> bool:
+        """Whether the condition depends on the content, and not only on whether the graph exists."""
+        return any(digest != ANY_DIGEST for digest in chain(self.required_digests or (), self.excluded_digests))
+
+    def select_graphs(self, rights: Rights) -> GraphSet:
+        """Return the graphs whose digest is compared, for a client with these rights."""
+        return rights.readable_graphs if self.graph is None else frozenset({self.graph})
+
+
+@dataclass(frozen=True, slots=True)
+class GraphStoreWrite:
+    """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
+
+    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set.
+    `idempotency_key`, `sender_client_id`, `request_digest` and `is_bulk` are as in `Update`. An `is_internal` write
+    stores events that a stream has accepted, so a broker that is stopping still applies it.
+    """
+
+    operation: GraphStoreOperation
+    graph: str | None
+    triples: str = ""
+    rights: Rights = ALL_RIGHTS
+    is_whole_dataset: bool = False
+    idempotency_key: str = ""
+    sender_client_id: str = ""
+    request_digest: str = ""
+    is_bulk: bool = False
+    precondition: GraphPrecondition | None = None
+    is_internal: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class JournalReplayRequest:
+    """A request to apply the exact delta of another broker's journal record, whose number is `sequence_number`.
+
+    A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
+    `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
+    the update. With `is_rollback`, the delta takes back the change of that record. `time_ms` is the record's time, or 0
+    if that is unknown. With `follows_lost_records`, the journal has lost records that this broker has applied.
+    """
+
+    delta: QuadDelta
+    sequence_number: int
+    allows_sequence_gap: bool = False
+    origin_client_id: str = ""
+    is_rollback: bool = False
+    time_ms: int = 0
+    follows_lost_records: bool = False
+
+
+HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has no quads, but an edit of a history
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryEditRequest:
+    """A request to append a record with an edit of a history (`broker/history/edits.py`). Repeating it is harmless."""
+
+    text: str
+
+
+class IdempotencyReceipt(NamedTuple):
+    """The record of an applied request that had an idempotency key.
+
+    An empty `request_digest` matches any request. `journal_sequence_number` is the number of the journal record, and
+    `has_changed_dataset` whether the request changed the dataset. `was_graph_created` says that a Graph Store write
+    created a graph, and `created_graph_iri` names that graph. Only the receipt of an update has `quad_counts`.
+    """
+
+    sender_client_id: str
+    key: str
+    request_digest: str = ""
+    journal_sequence_number: int = 0
+    applied_at_ms: int = 0
+    has_changed_dataset: bool = True
+    was_graph_created: bool = False
+    created_graph_iri: str = ""
+    quad_counts: QuadCounts | None = None
+
+
+class LateReading(NamedTuple):
+    """A reading that has not replaced the `stored_time` of a property. Equal readings have the same `checksum`."""
+
+    subject: str
+    predicate: str
+    time: datetime
+    stored_time: datetime
+    checksum: int
+
+
+@dataclass(slots=True)
+class UpdateResult:
+    """The result of an update. `was_graph_created` is true if a Graph Store write created its graph.
+
+    `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number
+    of the journal record, or None without a journal. With `was_already_applied`, an earlier request with the same
+    idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request,
+    `created_graph_iri` is the graph that it created, and `earlier_quad_counts` says what it changed, if that is known.
+    For a request of a load, `expired_time_count` is the number of inserted times that are too old for a retention
+    policy, in the graphs that the sender may read. `element_outcomes` is None unless the store has reported those.
+    A follower gets no `delta` for an input's update, and `late_readings` in its place.
+    """
+
+    notification_count: Final[int] = 0
+    was_graph_created: Final[bool] = False
+    delta: Final[QuadDelta | None] = field(default=None, compare=False)
+    journal_sequence_number: Final[int | None] = field(default=None, compare=False)
+    was_already_applied: Final[bool] = False
+    created_graph_iri: Final[str] = ""
+    expired_time_count: Final[int] = 0
+    earlier_quad_counts: Final[QuadCounts | None] = field(default=None, compare=False)
+    element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
+    late_readings: Final[Sequence[LateReading]] = field(default=(), compare=False)
