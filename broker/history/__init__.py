@@ -1,5 +1,8 @@
 """Histories: the past values of a query's rows, in one SQLite file for each history.
 
+The folders import downwards only: `read` and `reload`, then `record`, `edit` and `storage`. All of them share `points`,
+`definition` and `meaning`. `history`, `recorder`, `switch` and `peers` join their parts and connect them to the broker.
+
 Theory of operation
 -------------------
 

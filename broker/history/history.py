@@ -9,10 +9,10 @@ from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.rights import Rights
 
 from .definition import HistoryDefinition
-from .file import HistoryFile
-from .schema import FILE_SUFFIX
-from .tracker import PointTracker
-from .writer import HistoryWriter
+from .record.file import HistoryFile
+from .record.tracker import PointTracker
+from .record.writer import HistoryWriter
+from .storage.schema import FILE_SUFFIX
 
 
 def locate_history_file(directory: Path, name: str) -> Path:

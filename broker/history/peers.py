@@ -26,17 +26,17 @@ from triplewire.broker.errors import BrokerError, ConfigError
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.writer_definitions import WriterDefinitions
 
-from .catch_up import RecordSource
-from .change import Change
 from .definition import HistoryDefinition
 from .history import History
-from .inspection import check_file
 from .meaning import is_same_meaning
 from .points import Period, Position
-from .preparation import Preparation
+from .record.change import Change
+from .record.tracker import PointTracker
 from .recorder import HistoryRecorder
-from .redefinition import Redefinition
-from .tracker import PointTracker
+from .reload.catch_up import RecordSource
+from .reload.inspection import check_file
+from .reload.preparation import Preparation
+from .reload.redefinition import Redefinition
 
 log = logging.getLogger("triplewire.broker.history")
 

@@ -23,16 +23,16 @@ from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 
-from .change import Change, find_start_of_loss
 from .definition import HistoryDefinition
-from .edits import Edit
-from .file import HistoryFile
+from .edit.edits import Edit
 from .history import History, locate_history_file
 from .points import Period, Position
-from .preparation import Preparation
-from .redefinition import Redefinition
-from .schema import HISTORY_FOLDER
-from .views import PresentView
+from .record.change import Change, find_start_of_loss
+from .record.file import HistoryFile
+from .record.views import PresentView
+from .reload.preparation import Preparation
+from .reload.redefinition import Redefinition
+from .storage.schema import HISTORY_FOLDER
 
 log = logging.getLogger("triplewire.broker.history")
 

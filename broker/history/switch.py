@@ -10,17 +10,17 @@ from triplewire.broker.errors import Overloaded
 from triplewire.broker.runtime.file_copies import list_database_files
 from triplewire.broker.store.embedded import EmbeddedStore
 
-from .backlog import Backlog
-from .catch_up import RecordSource
 from .definition import HistoryDefinition
-from .file import HistoryFile
 from .history import History
-from .inspection import check_file
 from .meaning import is_same_meaning
-from .preparation import Preparation
+from .record.backlog import Backlog
+from .record.file import HistoryFile
+from .record.writer import HistoryWriter
 from .recorder import HistoryRecorder
-from .redefinition import Redefinition
-from .writer import HistoryWriter
+from .reload.catch_up import RecordSource
+from .reload.inspection import check_file
+from .reload.preparation import Preparation
+from .reload.redefinition import Redefinition
 
 _MAX_FLUSH_S = 30.0
 _CANCEL_CHECK_INTERVAL_S = 0.25

@@ -7,7 +7,7 @@
     payload of `length` bytes: the body, deflated if that makes it smaller (flag 1), and a line feed
     body: four lengths u32, then origin, graphs that exist afterwards, graphs dropped, quads deleted, quads inserted
     origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first;
-        or an edit of a history (broker/history/edits.py)
+        or an edit of a history (broker/history/edit/edits.py)
     flag 2: the client may only append
     flag 4: the body is deflated, and a second deflated stream follows it, which versions up to 0.4.0 ignore. For each
         displaced reading (broker/update/elements.py), it has two lengths u32, quads deleted and quads inserted.

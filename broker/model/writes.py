@@ -156,7 +156,7 @@ HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has 
 
 @dataclass(frozen=True, slots=True)
 class HistoryEditRequest:
-    """A request to append a record with an edit of a history (`broker/history/edits.py`). Repeating it is harmless."""
+    """A request to append a record with an edit of a history (`broker/history/edit/`). Repeating it is harmless."""
 
     text: str
 

@@ -18,7 +18,7 @@ SUBPATH = "/history"
 
 
 class ForwardedEditGate:
-    """The HTTP handler that appends a forwarded edit (`broker/history/edits.py`) to the journal.
+    """The HTTP handler that appends a forwarded edit (`broker/history/edit/edits.py`) to the journal.
 
     This broker need not record the history that the edit names. The caller is another broker with the rights to all
     graphs. The rights of the original client are part of the edit, and each broker's history checks them.

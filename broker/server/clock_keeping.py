@@ -48,7 +48,7 @@ def resume_clock(
     if store.data:  # opening a data directory has resumed the clock
         return save_in_directory(clock, Path(store.data), supervisor)
     if has_histories:
-        from triplewire.broker.history.schema import FILE_SUFFIX
+        from triplewire.broker.history.storage.schema import FILE_SUFFIX
 
         resume_from_directory(clock, Path(store.history_directory), f"*{FILE_SUFFIX}")
         return save_in_directory(clock, Path(store.history_directory), supervisor)

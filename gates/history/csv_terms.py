@@ -9,7 +9,7 @@ from functools import cache, lru_cache
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.history.points import Value, format_value, parse_key, parse_term
-from triplewire.broker.history.reading import HistorySnapshot, Series
+from triplewire.broker.history.read.reading import HistorySnapshot, Series
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
 

@@ -27,10 +27,10 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
     UpdateOutcomeUnknown,
 )
-from triplewire.broker.history.edit_list import list_edits
-from triplewire.broker.history.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
+from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
 from triplewire.broker.history.history import History
-from triplewire.broker.history.reading import ReadDeadline, open_snapshot
+from triplewire.broker.history.read.edit_list import list_edits
+from triplewire.broker.history.read.reading import ReadDeadline, open_snapshot
 from triplewire.broker.model import HistoryEditRequest
 from triplewire.broker.rights import GraphSet, Rights, Scope
 from triplewire.gates.http.request import HttpRequest

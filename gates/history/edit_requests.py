@@ -11,7 +11,7 @@ from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 from triplewire.broker.errors import MalformedRequest, NotFound
 from triplewire.broker.history.history import History
 from triplewire.broker.history.points import parse_key
-from triplewire.broker.history.reading import KeyTerm, ReadDeadline, open_snapshot
+from triplewire.broker.history.read.reading import KeyTerm, ReadDeadline, open_snapshot
 from triplewire.broker.model import Term
 from triplewire.gates.http.parameters import UrlParameters
 

@@ -13,12 +13,12 @@ from pyoxigraph import QueryResultsFormat
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import TooManyRequests, UnsupportedMediaType
-from triplewire.broker.history.groups import KeyTable
 from triplewire.broker.history.history import History
-from triplewire.broker.history.listing import describe_history
-from triplewire.broker.history.pages import PageReader
 from triplewire.broker.history.points import Period, format_time
-from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
+from triplewire.broker.history.read.groups import KeyTable
+from triplewire.broker.history.read.listing import describe_history
+from triplewire.broker.history.read.pages import PageReader
+from triplewire.broker.history.read.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.broker.wire.serializers import convert_tsv_results
 from triplewire.gates.anonymous import refuse_anonymous_remote_access

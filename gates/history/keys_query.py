@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, RequestTooLarge
-from triplewire.broker.history.reading import MAX_ROWS
+from triplewire.broker.history.read.reading import MAX_ROWS
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import Rights
 from triplewire.broker.text_files import BOM

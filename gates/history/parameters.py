@@ -9,10 +9,17 @@ from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.history.intervals import DAY_US, FIRST_MONDAY, FixedIntervals, Intervals, Months, PartsOfDays
-from triplewire.broker.history.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
-from triplewire.broker.history.reading import MAX_ROWS, KeyTerm, PageStart, Selection
+from triplewire.broker.history.read.intervals import (
+    DAY_US,
+    FIRST_MONDAY,
+    FixedIntervals,
+    Intervals,
+    Months,
+    PartsOfDays,
+)
+from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
+from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format

@@ -21,9 +21,9 @@ from support.benchmarks import BenchmarkTable
 from support.following import PREFIX
 from support.value_histories import EX, OBSERVATIONS, VALUES
 
-from triplewire.broker.history.change import Change
-from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position, encode_value, parse_time
+from triplewire.broker.history.record.change import Change
+from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.values.namespaces import XSD
 
 HOURS = 365 * 24

@@ -36,7 +36,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.dataset.epochs import read_epochs
 from triplewire.broker.dataset.opening import describe_missing_journal
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.history.backup import copy_history
+from triplewire.broker.history.storage.backup import copy_history
 from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_directory, create_backup_directory
 from triplewire.broker.journal.recovery import check_is_not_incomplete_backup
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences

@@ -19,7 +19,7 @@ from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import CLOCK_FILE_NAME, ClockState
-from triplewire.broker.history.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
+from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,

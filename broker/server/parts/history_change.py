@@ -1,4 +1,4 @@
-"""The `Change` for histories, which runs each step of `broker/history/preparation.py` on the proper thread."""
+"""The `Change` for histories, which runs each step of `broker/history/reload/preparation.py` on the proper thread."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.history.catch_up import RecordSource
-from triplewire.broker.history.change import Change as FileChange
 from triplewire.broker.history.definition import HistoryDefinition
-from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.inspection import Findings, check_file, check_query, inspect_rows
-from triplewire.broker.history.past_switches import Stage, find_switches, plan_stages
 from triplewire.broker.history.peers import describe_hold
 from triplewire.broker.history.points import Position
-from triplewire.broker.history.preparation import Preparation
-from triplewire.broker.history.row_scan import limit_duration
+from triplewire.broker.history.record.change import Change as FileChange
+from triplewire.broker.history.record.file import HistoryFile
+from triplewire.broker.history.reload.catch_up import RecordSource
+from triplewire.broker.history.reload.inspection import Findings, check_file, check_query, inspect_rows
+from triplewire.broker.history.reload.past_switches import Stage, find_switches, plan_stages
+from triplewire.broker.history.reload.preparation import Preparation
+from triplewire.broker.history.reload.row_scan import limit_duration
 from triplewire.broker.history.switch import HistorySwitch
 from triplewire.broker.lifecycle import Change, Reason, Transaction
 from triplewire.broker.runtime.tasks import run_in_worker

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.history.edits import Edit
+from triplewire.broker.history.edit.edits import Edit
 from triplewire.broker.history.recorder import HistoryRecorder
-from triplewire.broker.history.redefinition import Redefinition
+from triplewire.broker.history.reload.redefinition import Redefinition
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.gates.history.edit_gate import HistoryEditGate
 from triplewire.gates.history.gate import HistoryGate

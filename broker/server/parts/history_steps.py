@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from triplewire.broker.history.preparation import Preparation
+from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.server.engine import Engine

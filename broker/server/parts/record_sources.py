@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncGenerator, Callable, Generator
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.history.catch_up import RecordSource
+from triplewire.broker.history.reload.catch_up import RecordSource
 from triplewire.broker.journal.record import JournalRecord
 
 from .part import PartContext

@@ -18,8 +18,8 @@ from support.value_histories import EX, HTTP, get_history, parse_rows, read_poin
 from support.waiting import wait_until
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.preparation import Preparation
+from triplewire.broker.history.record.file import HistoryFile
+from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 

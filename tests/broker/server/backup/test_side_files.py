@@ -17,7 +17,7 @@ from triplewire.broker.config import JournalConfig, SecurityConfig, StoreConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
-from triplewire.broker.history.schema import connect_for_writing
+from triplewire.broker.history.storage.schema import connect_for_writing
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.journal.receipts import write_receipt_checkpoint
 from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path

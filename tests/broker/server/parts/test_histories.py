@@ -13,8 +13,8 @@ from support.value_histories import EX, get_history, observe, parse_rows, read_h
 from support.waiting import wait_until
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.tracker import PointTracker
+from triplewire.broker.history.record.file import HistoryFile
+from triplewire.broker.history.record.tracker import PointTracker
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 
@@ -182,7 +182,7 @@ async def test_stop_ends_a_preparation_and_leaves_no_file(source, monkeypatch, t
         is_scanning.set()
         wait_until(lambda: take_rows([]))
 
-    monkeypatch.setattr("triplewire.broker.history.preparation.scan_snapshot", scan_endlessly)
+    monkeypatch.setattr("triplewire.broker.history.reload.preparation.scan_snapshot", scan_endlessly)
     async with serve_broker(source.load(), source=source) as server:
         write_histories(source, values())
         reload = asyncio.create_task(server.reload.__self__.reload())

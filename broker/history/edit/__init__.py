@@ -1,0 +1,1 @@
+"""Deletions, renames and backfills of a history, and their undoing."""

@@ -1,0 +1,109 @@
+"""The aggregates of a meter in each interval, which are sums of its steps (`meter_steps`).
+
+A step belongs to the interval that has its last microsecond. So a reading at midnight completes the day before. With
+`fill`, a step is instead shared by time among the intervals that it spans.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from math import floor, log10
+
+from triplewire.broker.history.points import MAX_TIME_US
+
+from .intervals import Intervals
+from .meter_steps import Steps
+from .summaries import Summary
+
+METER_AGGREGATES = frozenset({"increase", "difference", "resets"})
+_SIGNIFICANT_DIGITS = 14
+_NO_ROW = (MAX_TIME_US, Summary())
+
+
+def summarize_steps(
+    batches: Iterable[Steps], intervals: Intervals, start_us: int, end_us: int, shared_until_us: int
+) -> Iterator[tuple[int, Summary]]:
+    """Yield the start and the `METER_AGGREGATES` of each interval that has a reading or a part of a step.
+
+    Only the steps that end by `shared_until_us` are shared. The aggregates are None in an interval that has nothing but
+    the newest reading.
+    """
+    row_start_us, row = None, Summary()
+    for steps in batches:
+        times = steps.times
+        position_us = max(start_us, times[0])
+        while position_us <= times[-1]:
+            first = bisect_right(times, position_us)
+            if times[first - 1] < position_us and times[first] > shared_until_us:
+                position_us = times[first] - 1
+            if position_us >= end_us:
+                break
+            interval_start_us, interval_end_us = intervals.find_interval(position_us)
+            if interval_start_us != row_start_us:
+                if row_start_us is not None:
+                    yield row_start_us, row
+                row_start_us, row = interval_start_us, Summary()
+            if first < len(times):
+                _add_steps(row, steps, first, (position_us, min(interval_end_us, end_us)), shared_until_us)
+            position_us = interval_end_us
+    if row_start_us is not None:
+        yield row_start_us, row
+
+
+def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], shared_until_us: int) -> None:
+    """Add the steps between two times to a row. `first` is the index of the first step that ends after the start."""
+    times, numbers, increases, differences, resets = steps
+    start_us, end_us = bounds
+    end = bisect_right(times, end_us, first)
+    row.resets = sum(resets[first:end], row.resets or 0)
+    cut_steps = []
+    if times[first - 1] < start_us and times[first] <= shared_until_us:
+        cut_steps.append(first)
+        first += 1
+    if times[end - 1] < end_us and first <= end < len(times) and times[end] <= shared_until_us:
+        cut_steps.append(end)
+    reading = max(abs(numbers[first - 1]), abs(numbers[end - 1]))
+    row.increase = round_use(sum(increases[first:end], row.increase or 0.0), reading)
+    row.difference = round_use(sum(differences[first:end], row.difference or 0.0), reading)
+    for index in cut_steps:
+        overlap_us = min(times[index], end_us) - max(times[index - 1], start_us)
+        duration_us = times[index] - times[index - 1]
+        row.increase += increases[index] * overlap_us / duration_us
+        row.difference += differences[index] * overlap_us / duration_us
+
+
+def round_use(use: float, reading: float = 0.0) -> float:
+    """Remove the error of binary arithmetic from a meter's use, as in 50766.376 - 50000 = 766.3759999999966.
+
+    That error grows with the readings, so the precision is relative to `reading`. Whole digits are never rounded.
+    """
+    if not use % 1 > 0:  # also for infinity and NaN
+        return use
+    whole_digits = floor(log10(max(abs(use), reading))) + 1
+    return round(use, max(0, _SIGNIFICANT_DIGITS - whole_digits)) + 0.0  # The addition turns -0.0 into 0.0.
+
+
+def merge_summaries(
+    meter_rows: Iterator[tuple[int, Summary]], other_rows: Iterator[tuple[int, Summary]], *, assumes_no_use: bool
+) -> Iterator[tuple[int, Summary]]:
+    """Join a meter's aggregates with the other aggregates of the same intervals.
+
+    With `assumes_no_use`, the meter's aggregates are 0 in an interval that has a number but no step.
+    """
+    meter_us, meter = next(meter_rows, _NO_ROW)
+    other_us, other = next(other_rows, _NO_ROW)
+    while (time_us := min(meter_us, other_us)) < MAX_TIME_US:
+        row = other if other_us == time_us else meter
+        if meter_us == other_us:
+            row.increase = meter.increase
+            row.difference = meter.difference
+            row.resets = meter.resets
+        if row.resets is None and assumes_no_use and (meter_us == time_us or row.sum is not None):
+            row.increase = row.difference = 0.0
+            row.resets = 0
+        yield time_us, row
+        if meter_us == time_us:
+            meter_us, meter = next(meter_rows, _NO_ROW)
+        if other_us == time_us:
+            other_us, other = next(other_rows, _NO_ROW)

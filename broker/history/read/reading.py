@@ -1,0 +1,181 @@
+"""A snapshot of a history, and the selection of its rows. All reading blocks, and needs a thread."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple, TypeAlias
+
+from pyoxigraph import BlankNode, Literal, NamedNode
+
+from triplewire.broker.errors import DeadlineExceeded, Overloaded, StoreError
+from triplewire.broker.history.history import History
+from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, Period
+from triplewire.broker.history.storage.point_reader import PointReader
+from triplewire.broker.history.storage.schema import connect_for_reading
+from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlite_errors
+
+from .intervals import Intervals
+from .number_reader import NumberReader
+
+MAX_ROWS = 100_000
+_SERIES_PER_BATCH = 1000
+_STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
+
+# A term, or a text that stands for the IRI and for all literals with that text.
+KeyTerm: TypeAlias = NamedNode | BlankNode | Literal | str
+
+
+class Series(NamedTuple):
+    """The points of one key."""
+
+    key: str
+    id: int
+
+
+class PageStart(NamedTuple):
+    """The first row of a page. The checksum of the key shows whether the series' ID is from this file."""
+
+    series_id: int
+    key_checksum: int
+    time_us: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """The rows that a client asks for.
+
+    Attributes:
+        key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
+        last_count: The number of newest points to take from each key's range.
+        aggregates: The names of the aggregates to compute. Without any, the rows are single points.
+        intervals: The intervals to aggregate over, or None for the whole range.
+        fill: Carry the last earlier value into each interval, or into the range of single points.
+        max_hold_us: The longest time for which a value holds, or None if it holds until the next point.
+        combination: The way to combine the series with the same labels, or None to leave them apart.
+        is_ordered_by_time: Order the rows by time first, and not by key.
+        limit: The size of a page. Without it, too many rows are an error.
+        page_start: The `next_page_start` of the previous page, or None for the first page.
+        cursor: Take only the rows that have changed since the response with this cursor.
+    """
+
+    key_terms: tuple[tuple[KeyTerm, ...], ...]
+    start_us: int = MIN_TIME_US
+    end_us: int = MAX_TIME_US
+    last_count: int | None = None
+    aggregates: tuple[str, ...] = ()
+    intervals: Intervals | None = None
+    fill: bool = False
+    max_hold_us: int | None = None
+    combination: str | None = None
+    is_ordered_by_time: bool = False
+    limit: int | None = None
+    page_start: PageStart | None = None
+    cursor: str | None = None
+
+
+class ReadDeadline:
+    """The time by which a read must have ended. Any thread may cancel the read."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._ends_at = time.monotonic() + timeout_s
+
+    @property
+    def remaining_s(self) -> float:
+        """The seconds that are left, which are negative afterwards."""
+        return self._ends_at - time.monotonic()
+
+    def cancel(self) -> None:
+        """Cancel the read, whose result is no longer needed."""
+        self._ends_at = 0.0
+
+    def check(self) -> None:
+        """Raise `DeadlineExceeded` if the time is over."""
+        if time.monotonic() > self._ends_at:
+            raise DeadlineExceeded(f"reading the history took longer than {self._timeout_s:g} s (limits.query_s)")
+
+
+@contextlib.contextmanager
+def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistorySnapshot]:
+    """Wait for the history's queue, and provide a snapshot that has the points of all updates so far.
+
+    If the queue cannot be committed, the snapshot reports a missing period in place of the waiting points.
+
+    Raises:
+        DeadlineExceeded: The wait or the block takes too long.
+        Overloaded: A reload has closed the history.
+        StoreError: The file cannot be read.
+    """
+    is_complete = history.writer.flush(deadline.remaining_s)
+    deadline.check()
+    with (
+        translate_sqlite_errors(StoreError, f"the history {history.definition.name}"),
+        contextlib.closing(connect_for_reading(history.file.path)) as connection,
+    ):
+        connection.set_progress_handler(lambda: deadline.remaining_s < 0, _STEPS_PER_DEADLINE_CHECK)
+        try:
+            snapshot = HistorySnapshot(history, connection, deadline.check, is_complete=is_complete)
+            if history.is_closed:  # the file may already have points from graphs that the client may not read
+                raise Overloaded(f"the settings of the history {history.definition.name} are being changed")
+            yield snapshot
+        except sqlite3.OperationalError:
+            deadline.check()
+            raise
+        except sqlite3.DatabaseError as error:
+            if is_database_damage(error):
+                history.damage = f"{history.file.path} is damaged ({error}); restore it from a backup"
+            raise
+
+
+class HistorySnapshot:
+    """One state of a history's file."""
+
+    def __init__(
+        self, history: History, connection: sqlite3.Connection, check_deadline: Callable[[], None], *, is_complete: bool
+    ) -> None:
+        self.connection = connection
+        self._execute = connection.execute
+        self.check_deadline = check_deadline
+        state = history.file.start_reading(connection)
+        self.points = PointReader(connection, state.buffer.by_series)
+        self.numbers = NumberReader(connection, self.points)
+        self.commit_count = state.commit_count
+        last_record_ms = state.position.time_ms if state.position else 0
+        self.missing_periods = [Period(*row) for row in self._execute("SELECT * FROM missing ORDER BY start_time")]
+        if not is_complete:  # with times of their own, the waiting points can belong anywhere
+            is_after_last_record = last_record_ms and history.definition.time_index is None
+            self.missing_periods.append(Period(last_record_ms * 1000 if is_after_last_record else None, None))
+
+    def find_series(self, position: int, terms: Sequence[KeyTerm]) -> set[Series]:
+        """Return the series whose key has one of the terms in the column at `position`."""
+        matches = set()
+        for term in terms:
+            self.check_deadline()
+            for key, series_id in self._execute(
+                "SELECT key, id FROM key_terms CROSS JOIN series ON id = series WHERE text = ? AND position = ?",
+                (term if isinstance(term, str) else term.value, position),
+            ):
+                if isinstance(term, str) or key.split("\t")[position] == str(term):
+                    matches.add(Series(key, series_id))
+        return matches
+
+    def find_time_span(self, series: Series | None = None) -> tuple[int, int] | None:
+        """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""
+        return self.points.find_time_span(None if series is None else series.id)
+
+    def list_series(self, first_key: str = "") -> Iterator[Series]:
+        """Yield the series in the order of their keys, from `first_key` on."""
+        # In batches, because an unfinished statement would keep the snapshot open after an error.
+        sql = "SELECT key, id FROM series WHERE key >= ? ORDER BY key LIMIT ?"
+        while rows := self._execute(sql, (first_key, _SERIES_PER_BATCH)).fetchall():
+            yield from map(Series._make, rows)
+            first_key = f"{rows[-1][0]}\x01"  # N-Triples escapes control characters, so no key comes between
+
+    def find_series_by_id(self, series_id: int) -> Series | None:
+        """Return the series with an ID, or None if it has been deleted."""
+        row = self._execute("SELECT key, id FROM series WHERE id = ?", (series_id,)).fetchone()
+        return None if row is None else Series(*row)
