@@ -1,0 +1,81 @@
+"""The parser of the graph names in settings, permissions and options.
+
+| spelling | meaning |
+|---|---|
+| `http://example.org/site` | That IRI. |
+| `ex:site`, if `ex` is declared | The prefixed name, as in SPARQL. |
+| `ex:site`, otherwise | The IRI with the scheme `ex`. |
+| `<ex:site>` | The IRI between the brackets, whatever is declared. |
+
+A prefixed name is usually a valid IRI too, and a dataset can have a graph of that name. This module calls that IRI the
+name's *literal* meaning. A setting that selects graphs matches both meanings. One that needs a single graph expands
+the prefix, and the broker warns if the other graph exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from pyoxigraph import NamedNode
+
+
+def find_prefix(name: str) -> str | None:
+    """Return the prefix of a name, whether it is declared or not. Return None if the name cannot have one."""
+    prefix, colon, local_name = name.partition(":")
+    # Vocabularies do declare a prefix called `http`, but a local name cannot start with a slash.
+    if not colon or name.startswith("<") or local_name.startswith("//") or prefix == "urn":
+        return None
+    return prefix
+
+
+def has_undeclared_prefix(name: str, prefixes: Mapping[str, str]) -> bool:
+    """Check whether a name is more likely to lack the declaration of its prefix than to be meant as an IRI."""
+    prefix = find_prefix(name)
+    return prefix is not None and prefix not in prefixes and prefix != "tag" and name.count(":") == 1
+
+
+def expand_graph_name(name: str, prefixes: Mapping[str, str]) -> str:
+    """Expand a declared prefix, or remove angle brackets. Any other text is returned unchanged, even an invalid one."""
+    if name.startswith("<") and name.endswith(">"):
+        return name[1:-1]
+    prefix = find_prefix(name)
+    if prefix is None or prefix not in prefixes:
+        return name
+    local_name = name[len(prefix) + 1 :]
+    return prefixes[prefix] + local_name.replace("\\", "")  # SPARQL 1.1, 19.8: PN_LOCAL_ESC
+
+
+def find_literal_meaning(name: str, prefixes: Mapping[str, str]) -> str | None:
+    """Return a name itself if it has a declared prefix and is also a valid IRI. Otherwise return None."""
+    if expand_graph_name(name, prefixes) != name and is_absolute_iri(name):
+        return name
+    return None
+
+
+def list_meanings(name: str, prefixes: Mapping[str, str]) -> list[str]:
+    """Return the result of `expand_graph_name`, followed by the literal meaning if the name has one."""
+    meanings = [expand_graph_name(name, prefixes)]
+    if literal_iri := find_literal_meaning(name, prefixes):
+        meanings.append(literal_iri)
+    return meanings
+
+
+def parse_graph_iri(name: str, prefixes: Mapping[str, str]) -> str:
+    """Return the IRI of the one graph that a name stands for.
+
+    Raises:
+        ValueError: The name is neither an absolute IRI nor a name with a declared prefix.
+    """
+    iri = expand_graph_name(name, prefixes)
+    if not is_absolute_iri(iri):
+        raise ValueError(f"{name!r:.200} is neither an absolute IRI nor a name with a declared prefix")
+    return iri
+
+
+def is_absolute_iri(text: str) -> bool:
+    """Check whether a text, without angle brackets, is a valid IRI with a scheme."""
+    try:
+        NamedNode(text)
+    except ValueError:
+        return False
+    return True
