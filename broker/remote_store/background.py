@@ -2,7 +2,7 @@
 
 The core thread waits only briefly for the endpoint, so that other clients are not held up. A slow write
 continues on a worker thread. A query that is slow, or fails temporarily, moves to background evaluation
-(`broker/engine/background.py`) and is retried there.
+(`broker/engine/background/`) and is retried there.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ be killed, while the core waits with the store lock released.
 
 The core, and so every publisher, waits for a subscription's query for up to five times `scheduler.evaluation_s`. During
 an inline update, that wait also blocks the event loop. A query that exceeds the wait, uses more CPU time than that
-setting, or returns more than 1 MiB, moves to background evaluation (`broker/engine/background.py`). The WHERE clause of
+setting, or returns more than 1 MiB, moves to background evaluation (`broker/engine/background/`). The WHERE clause of
 an update cannot move there, and has `limits.update_s`.
 
 The core does not wait for the figures that a plan needs (`figure_supply.py`). So initial results whose figures are

@@ -16,8 +16,8 @@ from support.growth import observation
 from support.limited_core import LimitedCore
 from support.plans import find_label
 
-from triplewire.broker.engine import background_tasks
 from triplewire.broker.engine import core as core_module
+from triplewire.broker.engine.background import tasks as background_tasks
 from triplewire.broker.model import ClockTick, OffloadedTaskDone, Query, SnapshotPurpose, Update
 from triplewire.broker.readers import pool
 from triplewire.broker.store import evaluator

@@ -1,7 +1,7 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
 The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the
-core thread in an `OffloadedTaskDone` request, and `background.py` turns its results into messages.
+core thread in an `OffloadedTaskDone` request, and `coordinator.py` turns its results into messages.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeAlias
 
 from triplewire.broker.coalescing import CoalescedDelta
+from triplewire.broker.engine.query_group import BackgroundQueryGroup
 from triplewire.broker.errors import (
     BrokerError,
     DeadlineExceeded,
@@ -27,8 +28,6 @@ from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, can_apply_change
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import BackgroundLoad, Spu
-
-from .query_group import BackgroundQueryGroup
 
 _MAX_TRIAL_DURATION_S = 3.0  # its snapshot limits the processor time of each query, but not the work between those
 

@@ -11,10 +11,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 
+from triplewire.broker.engine.query_group import BackgroundQueryGroup
 from triplewire.broker.model import Query, SubscribeRequest
 from triplewire.broker.sparql.budget import SlowQueryCooldowns, query_fingerprint
-
-from .query_group import BackgroundQueryGroup
 
 
 class EvaluationBacklog:

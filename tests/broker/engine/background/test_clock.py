@@ -11,7 +11,7 @@ from support.clocked import PROLOGUE, SECOND, START, time_literal
 from support.examples import examples
 from support.timed_queries import random_timed_query, random_timed_update
 
-from triplewire.broker.engine import background
+from triplewire.broker.engine.background import core_retries
 from triplewire.broker.engine.result_cache import InitialResultCache
 from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import ClockTick, Query, Update
@@ -52,7 +52,7 @@ class CoreWithFakeClock(RandomlyDeferringCore):
 def test_now_queries_stay_correct_as_time_passes_and_they_move_to_the_background_at_random(seed, patience_s):
     broker, rng = CoreWithFakeClock(seed), Random(seed)
     try:
-        with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", patience_s):
+        with patch.object(core_retries, "_FIRST_DELAY_S", patience_s):
             for _ in range(10):
                 broker.take(Update(PROLOGUE + random_timed_update(rng, broker.now)))
             for _ in range(15):

@@ -16,10 +16,8 @@ from support.query_strategies import FULL, PROLOGUE, aggregates, queries
 from support.random_updates import NUMBERS, UpdateGenerator, find_wanted_patterns
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine import (
-    background,
-    background_tasks,
-)
+from triplewire.broker.engine.background import core_retries
+from triplewire.broker.engine.background import tasks as background_tasks
 from triplewire.broker.errors import ShuttingDown, StoreError
 from triplewire.broker.model import OffloadedTaskDone, Query, Update
 from triplewire.broker.store.evaluator import PointInTimeDatasetView
@@ -54,7 +52,7 @@ def test_notifications_add_up_when_queries_move_to_the_background_at_random(aske
 @settings(max_examples=EXAMPLES)
 @given(st.lists(aggregates | aggregates | queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_notifications_add_up_when_stateful_spus_return_to_the_core(asked_queries, seed):
-    with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", 0.0):
+    with patch.object(core_retries, "_FIRST_DELAY_S", 0.0):
         run_scenario(asked_queries, seed, EXACT_NUMBERS)
 
 
@@ -257,7 +255,7 @@ def test_subscriber_still_gets_an_earlier_pending_change_when_a_later_update_fai
     broker.steps = 0
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
     broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s ?p ?o }"))
-    with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", 0.0):
+    with patch.object(core_retries, "_FIRST_DELAY_S", 0.0):
         apply_updates(broker, "DELETE DATA { :a :p 1 }")
         while (
             not broker.results_by_spuid

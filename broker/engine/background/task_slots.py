@@ -1,0 +1,51 @@
+"""The count of background tasks against the threads that run them."""
+
+from __future__ import annotations
+
+from triplewire.broker.model import OffloadedWork
+
+
+class TaskSlots:
+    """The unfinished background tasks. `thread_count` of them run at the same time, besides one trial.
+
+    Attributes:
+        new_tasks: The tasks that the write queue has not been asked to run yet.
+    """
+
+    def __init__(self, thread_count: int) -> None:
+        self.new_tasks: list[OffloadedWork] = []
+        self._thread_count = thread_count
+        self._tasks: set[OffloadedWork] = set()
+        self._trial: OffloadedWork | None = None
+
+    def __len__(self) -> int:
+        return len(self._tasks)
+
+    @property
+    def is_trial_running(self) -> bool:
+        """Whether the thread for trials is in use."""
+        return self._trial is not None
+
+    @property
+    def free_thread_count(self) -> int:
+        """The number of further tasks that can run at once. It is negative while tasks wait for a thread."""
+        return self._thread_count - len(self._tasks) + self.is_trial_running
+
+    def add(self, task: OffloadedWork) -> None:
+        """Count a task that is about to start."""
+        self._tasks.add(task)
+        self.new_tasks.append(task)
+        if task.is_short:
+            self._trial = task
+
+    def remove(self, task: OffloadedWork) -> None:
+        """Free the thread of a finished task."""
+        self._tasks.remove(task)
+        if task is self._trial:
+            self._trial = None
+
+    def take_new_tasks(self) -> tuple[OffloadedWork, ...]:
+        """Return the new tasks, and forget that they are new."""
+        tasks = tuple(self.new_tasks)
+        self.new_tasks.clear()
+        return tasks
