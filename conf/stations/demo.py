@@ -1,4 +1,4 @@
-"""The command `triplewire demo`, which prints and runs the commands that a user would type."""
+"""The command `triplewire demo`, which runs the commands that a user would type."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import tempfile
 import time
 import tomllib
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from importlib.resources import files
 from pathlib import Path
 
@@ -22,7 +23,7 @@ from triplewire.broker.errors import ClientError
 from triplewire.clients.commands.help import format_examples
 from triplewire.conf.command_line import EXIT_FAILED, run_until_done_or_signal
 from triplewire.conf.stations.feed import DEFAULT_FEED_PORT, format_feed_url, serve_feed
-from triplewire.conf.stations.generator import NOTICE, read_stations, write_past_readings
+from triplewire.conf.stations.generator import read_stations, write_past_readings
 
 _PORT = click.IntRange(0, 65535)
 _STOP_TIMEOUT_S = 20.0
@@ -41,7 +42,8 @@ _STOP_TIMEOUT_S = 20.0
     show_default=True,
     help="Port of the generated feed.",
 )
-def demo(folder: Path | None, http_port: int, feed_port: int) -> int:
+@click.option("--verbose", is_flag=True, help="Print the commands that set up the site, and their output.")
+def demo(folder: Path | None, http_port: int, feed_port: int, verbose: bool = False) -> int:
     """Run a bike-share network on generated data, until Ctrl-C, and print the address of its dashboard.
 
     FOLDER gets the example's files and the broker's data, so that you can edit them. Existing files are not
@@ -52,19 +54,21 @@ def demo(folder: Path | None, http_port: int, feed_port: int) -> int:
     with contextlib.ExitStack() as stack:
         folder = folder or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-demo-")))
         try:
-            return _run_in_folder(folder, http_port, feed_port)
+            return _run_in_folder(folder, http_port, feed_port, verbose)
         except ValueError as error:
             raise ClientError(str(error)) from error
 
 
-def _run_in_folder(folder: Path, http_port: int, feed_port: int) -> int:
+def _run_in_folder(folder: Path, http_port: int, feed_port: int, verbose: bool) -> int:
     _copy_missing_files(folder)
     _check_feed_url(folder / "broker.toml")
     # The subprocesses run in their own sessions, so they would outlive a closed terminal.
     signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     with serve_feed(folder / "stations.csv", feed_port) as feed_url:
-        click.echo(f"{NOTICE}\nFeed: {feed_url}\n\n$ cd {shlex.quote(str(folder))}")
-        return run_until_done_or_signal(_run_example(folder, http_port, feed_url))
+        click.echo("Setting up the demo...")
+        if verbose:
+            click.echo(f"Feed: {feed_url}\n\n$ cd {shlex.quote(str(folder))}")
+        return run_until_done_or_signal(_run_example(_Shell(folder, verbose), http_port, feed_url))
 
 
 def _copy_missing_files(folder: Path) -> None:
@@ -89,23 +93,24 @@ def _check_feed_url(settings_path: Path) -> None:
         )
 
 
-async def _run_example(folder: Path, http_port: int, feed_url: str) -> int:
+async def _run_example(shell: _Shell, http_port: int, feed_url: str) -> int:
     serve = "serve --allow-origin local --config broker.toml --data data"
     serve += f" --http-port {http_port} --ws-port 0 --stream-port 0"
     if feed_url != format_feed_url(DEFAULT_FEED_PORT):
         serve += f" --set inputs.status.url={feed_url}"
-    async with _start_triplewire(folder, serve, stdout=asyncio.subprocess.PIPE) as broker:
+    async with shell.start(serve) as broker:
         url = await _read_broker_url(broker)
         if url is None:
             return EXIT_FAILED
         for register, mapping in (("stations.csv", "stations.toml"), ("areas.geojson", "areas.toml")):
-            if not await _run_triplewire(folder, f"import {register} --mapping {mapping} --url {url}"):
+            # An import that succeeds prints nothing here, so it must not leave out a row.
+            if not await shell.run(f"import {register} --mapping {mapping} --max-rejected 0 --url {url}"):
                 return EXIT_FAILED
-        if not await _run_triplewire(folder, f"dashboards store dashboard.json --id stations --url {url}"):
+        if not await shell.run(f"dashboards store dashboard.json --id stations --url {url}"):
             click.echo("dashboard.json was not stored. The broker keeps the version that it has.")
-        await _import_past(folder, url)
+        await _import_past(shell, url)
         click.echo(f"\nOpen {url}/#dashboards?stored=stations")
-        click.echo("The example is running on generated data. Ctrl-C stops it.")
+        click.echo("The stations and their readings are generated. Ctrl-C stops the demo.")
         await broker.wait()
         click.echo("The broker has stopped.", err=True)
         return EXIT_FAILED
@@ -123,36 +128,53 @@ async def _read_broker_url(broker: asyncio.subprocess.Process) -> str | None:
     return None
 
 
-async def _import_past(folder: Path, url: str) -> None:
-    write_past_readings(read_stations(folder / "stations.csv"), folder / "past", int(time.time()))
-    if not await _run_triplewire(folder, f"import past --mapping past.toml --history bikes --no-spark --url {url}"):
+async def _import_past(shell: _Shell, url: str) -> None:
+    write_past_readings(read_stations(shell.folder / "stations.csv"), shell.folder / "past", int(time.time()))
+    if not await shell.run(f"import past --mapping past.toml --history bikes --no-spark --url {url}"):
         click.echo("The past readings were not imported. The next start tries again.")
 
 
-async def _run_triplewire(folder: Path, arguments: str) -> bool:
-    """Run a `triplewire` command, and return whether it succeeded."""
-    async with _start_triplewire(folder, arguments) as process:
-        return await process.wait() == 0
+@dataclass(frozen=True, slots=True)
+class _Shell:
+    """Runner of `triplewire` commands in the demo's folder. Unless it is verbose, it prints only those that fail."""
 
+    folder: Path
+    verbose: bool
 
-@contextlib.asynccontextmanager
-async def _start_triplewire(
-    folder: Path, arguments: str, stdout: int | None = None
-) -> AsyncIterator[asyncio.subprocess.Process]:
-    """Print and start a `triplewire` command. Stop it and its children at the end of the block."""
-    click.echo(f"\n$ triplewire {arguments}")
-    command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments.split()]
-    process = await asyncio.create_subprocess_exec(
-        *command, cwd=folder, stdin=asyncio.subprocess.DEVNULL, stdout=stdout, start_new_session=True
-    )
-    try:
-        yield process
-    finally:
+    async def run(self, arguments: str) -> bool:
+        """Run a command, and return whether it succeeded."""
+        async with self.start(arguments, stderr=asyncio.subprocess.STDOUT) as process:
+            output, _ = await process.communicate()
+        has_succeeded = process.returncode == 0
+        if self.verbose:
+            click.echo(output, nl=False)
+        elif not has_succeeded:
+            click.echo(f"\n$ triplewire {arguments}", err=True)
+            click.echo(output, nl=False, err=True)
+        return has_succeeded
+
+    @contextlib.asynccontextmanager
+    async def start(self, arguments: str, stderr: int | None = None) -> AsyncIterator[asyncio.subprocess.Process]:
+        """Start a command whose output goes to a pipe. Stop the command and its children at the end of the block."""
+        if self.verbose:
+            click.echo(f"\n$ triplewire {arguments}")
+        command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments.split()]
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            cwd=self.folder,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=stderr,
+            start_new_session=True,
+        )
         try:
-            with contextlib.suppress(ProcessLookupError, TimeoutError):
-                os.killpg(process.pid, signal.SIGTERM)
-                await asyncio.wait_for(process.wait(), _STOP_TIMEOUT_S)
-        finally:  # also after a second Ctrl-C
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            await process.wait()
+            yield process
+        finally:
+            try:
+                with contextlib.suppress(ProcessLookupError, TimeoutError):
+                    os.killpg(process.pid, signal.SIGTERM)
+                    await asyncio.wait_for(process.wait(), _STOP_TIMEOUT_S)
+            finally:  # also after a second Ctrl-C
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                await process.wait()

@@ -33,17 +33,20 @@ AREAS = {
 
 
 @contextmanager
-def run_example(folder, last_line):
-    """Run the example until it prints `last_line`, and yield the broker's URL. Then check that Ctrl-C stops it."""
-    with subprocess.Popen([*PROGRAM, folder], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+def run_example(*arguments):
+    """Run the example until it prints its link, and yield the broker's URL. Then check that Ctrl-C stops it."""
+    with subprocess.Popen(
+        [*PROGRAM, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
         try:
             output = ""
-            while last_line not in output:
+            while "#dashboards" not in output:
                 line = process.stdout.readline()
                 assert line, output
                 output += line
             assert "warning" not in output.lower()
-            yield re.search(r"--url (\S+)", output)[1]
+            assert ("stations.csv" in output) == ("--verbose" in arguments)
+            yield re.search(r"(\S+)/#dashboards", output)[1]
         finally:
             process.send_signal(signal.SIGINT)
             process.communicate(timeout=60)
@@ -94,7 +97,7 @@ def check_past_sums(url, folder, key_query):
 @pytest.mark.timeout(600)
 def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_path):
     folder = tmp_path / "stations"
-    with run_example(folder, "Ctrl-C") as url:
+    with run_example(folder) as url:
         tiles = {entry["title"]: entry for entry in json.loads((folder / "dashboard.json").read_bytes())["tiles"]}
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_past_sums(url, folder, tiles["Bikes by area over time"]["history"]["keyQuery"])
@@ -111,9 +114,20 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
 
     with (folder / "stations.csv").open("a", encoding="utf-8") as register:
         register.write("306,Zoo,0.015,0.05,50\n")
-    with run_example(folder, "#dashboards") as url:
+    with run_example(folder, "--verbose") as url:
         wait_until(
             lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:bikes ?n }'), timeout_s=60
         )
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_empty_stations(url, tiles["Empty stations"]["sparql"])
+
+
+@pytest.mark.slow
+def test_failed_import_is_printed_without_verbose(tmp_path):
+    rows = [f"{number},Station {number},0.01,0.05,20" for number in range(200)]
+    rows.append("999,Beyond the pole,95,0.05,20")
+    (tmp_path / "stations.csv").write_text("\n".join(["station_id,name,lat,lon,capacity", *rows]), encoding="utf-8")
+    (tmp_path / "past.toml").touch()  # marks the folder as the demo's
+    result = subprocess.run([*PROGRAM, tmp_path], capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode != 0
+    assert "stations.csv:202" in result.stderr
