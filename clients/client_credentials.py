@@ -176,8 +176,14 @@ class ClientCredentials:
             initial_token: A bearer token that authorizes the registration (RFC 7591, 3), such as the key in the
                 broker's `owner.json`.
         """
+        client_id, _ = self.register_for_tool(initial_token)
+        return client_id
+
+    def register_for_tool(self, initial_token: str | None = None) -> tuple[str, str]:
+        """Register like `register`, and return the client ID and the secret, for a tool that takes a password."""
         with self._lock:
-            return self._run_http_requests(self._register_identity(initial_token=initial_token)).credentials.client_id
+            login = self._run_http_requests(self._register_identity(initial_token=initial_token))
+        return login.credentials.client_id, login.credentials.secret
 
     def is_registered(self) -> bool:
         """Return whether a secret is stored for this broker, or for another one that vouches for it now."""

@@ -33,7 +33,8 @@ from .help import SectionedCommand, format_examples
 @url_option
 @owner_directory_option
 @login_options
-def register(url: str, data: Path | None, access: CredentialAndTlsOptions) -> None:
+@click.option("--show", is_flag=True, help="Also print the secret, which other tools take as a password.")
+def register(url: str, data: Path | None, access: CredentialAndTlsOptions, *, show: bool = False) -> None:
     """Register a client at a broker.
 
     The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you can read.
@@ -50,9 +51,11 @@ def register(url: str, data: Path | None, access: CredentialAndTlsOptions) -> No
             url = owner.url
         require_one_broker(url)  # the key is valid only there
     credentials = access.create_oauth_credentials(url)
-    client_id = credentials.register(owner_key)
+    client_id, secret = credentials.register_for_tool(owner_key)
     credentials.store_addresses()
     print(f"{access.client_id} is registered at {url}, as client {client_id}", file=sys.stderr)
+    if show:
+        print(secret)
 
 
 @click.command(cls=SectionedCommand, epilog=format_examples("triplewire login --identity ann"))

@@ -60,7 +60,7 @@ def expect_labels(page, *labels):
 
 
 def test_editor_behaves_as_the_page_describes(tutorial):
-    ann_secret, bob_secret = re.findall(r'"client_secret": "([^"]+)"', tutorial.read_output())
+    ann_secret, bob_secret = re.findall(r"as client \w+\n(\S+)", tutorial.read_output())
     options = {"expected": NETWORK_ERRORS, "viewport": {"width": 600, "height": 420}}
     with (
         chromium() as browser,

@@ -33,6 +33,14 @@ def test_register_stores_the_secret_without_printing_it(fake, run, capsys):
     assert "s3cret" not in said.out + said.err
 
 
+def test_register_prints_only_the_secret_on_request(fake, run, capsys):
+    answer(fake, 201, MADE)
+
+    assert run("register", "--show") == 0
+
+    assert capsys.readouterr().out == "s3cret\n"
+
+
 def test_login_prints_expiry_and_shows_token_only_on_request(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 201, TOKEN)
