@@ -171,7 +171,7 @@ class Automation:
 
     def _replace_constraints(self) -> None:
         """Follow the store's validator, if it is not the one whose queries are running."""
-        validator = self._store.validator
+        validator = self._store.derivers.validator
         if self._constraints is not None and self._constraints.validator is not validator:
             self._constraints.reset()
             self._constraints = None

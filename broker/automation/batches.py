@@ -59,7 +59,7 @@ def choose_batch(update: TriggerUpdate, runs: Sequence[Run], store: EmbeddedStor
         len(runs) == 1
         or analysis.is_affected_by_every_write
         or any(pattern.depends_on_graph_existence and not pattern.key_variables for pattern in analysis.triple_patterns)
-        or (store.validator is not None and any(map(_can_match_report, analysis.triple_patterns)))
+        or (store.derivers.validator is not None and any(map(_can_match_report, analysis.triple_patterns)))
     ):
         return Batch([runs[0]], runs[0].deleted, runs[0].inserted)
     with store.store_lock:
@@ -112,8 +112,8 @@ class _BatchChooser:
                 self._record_accumulators(run)
                 deleted.update(run.deleted)
                 inserted.update(run.inserted)
-        if self._store.reasoner is not None and len(chosen) > 1:
-            affected = self._find_affected_by_inference(self._store.reasoner, deleted, inserted)
+        if self._store.derivers.reasoner is not None and len(chosen) > 1:
+            affected = self._find_affected_by_inference(self._store.derivers.reasoner, deleted, inserted)
             # A rebuilt run relies on all runs before it.
             select = takewhile if self._written_values else filter
             chosen = {number: chosen[number] for number in select(lambda n: not n or n not in affected, chosen)}
@@ -199,7 +199,7 @@ class _BatchChooser:
         return self._find_affected_by_quads(changed - deleted - inserted, patterns)
 
     def _build_delta(self, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> QuadDelta:
-        staged = PendingQuadChanges(self._store.view_asserted_quads())
+        staged = PendingQuadChanges(self._store.derivers.view_asserted_quads())
         staged.delete(deleted)
         staged.insert(inserted)
         return staged.build_delta()

@@ -72,8 +72,8 @@ class ConstraintRunner:
         execute: Callable[[CoreRequest], None],
         write: Callable[[Callable[[BeforeWriteCallback], None]], object],
     ) -> None:
-        assert isinstance(store.validator, ShapeValidator)
-        self.validator = store.validator
+        assert isinstance(store.derivers.validator, ShapeValidator)
+        self.validator = store.derivers.validator
         self._core = core
         self._store = store
         self._execute = execute

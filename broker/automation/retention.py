@@ -229,7 +229,7 @@ class RetentionPolicy:
 
     def create_part_finder(self) -> PartFinder:
         """Create the view of the dataset that tells what expires with a subject."""
-        return PartFinder(self._store.view_asserted_quads(), self._has_time_property)
+        return PartFinder(self._store.derivers.view_asserted_quads(), self._has_time_property)
 
     def _has_time_property(self, subject: SubjectInGraph) -> bool:
         return any(True for _ in self._store.match_quads(subject[0], self._rule.time_property, None, subject[1]))

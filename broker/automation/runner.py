@@ -225,7 +225,7 @@ class TriggerRunner:
             return rows
         query = trigger.update.narrow_query(trigger.to_solutions(rows), trigger.variables)
         with self._store.store_lock:
-            current_rows = set(self._store.evaluate_within_update_limits(query))
+            current_rows = set(self._store.queries.evaluate_within_update_limits(query))
         trigger.record_unconfirmed((row for row in rows if row not in current_rows), cause, self._core.clock())
         return [row for row in rows if row in current_rows]
 

@@ -16,7 +16,10 @@ estimated in one of two ways:
 
 from __future__ import annotations
 
+import time
 from array import array
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from triplewire.broker.model import QuadDelta
 
@@ -113,6 +116,15 @@ class DeletedQuadTracker:
     def record_skipped_quads(self, count: int) -> None:
         """Count the time that a lookup in memory took to skip `count` dead quads."""
         self.wasted_lookup_time_s += count * _SECONDS_TO_SKIP_DELETED_QUAD
+
+    @contextmanager
+    def measure_evaluation(self) -> Iterator[None]:
+        """Record the duration of a block in which Oxigraph reads past the cache, and so skips dead quads."""
+        started_at = time.perf_counter()
+        try:
+            yield
+        finally:
+            self.record_evaluation(time.perf_counter() - started_at)
 
     def record_evaluation(self, duration_s: float) -> None:
         """Count the part of an evaluation by Oxigraph that dead quads can explain. Updates have waited for it.

@@ -177,7 +177,7 @@ class PeerHistories:
         try:
             self._recorder.wait_for_commits()
             with self._store.store_lock:
-                scan = partial(self._store.scan_query, history.definition.query)
+                scan = partial(self._store.queries.scan_query, history.definition.query)
                 change.present_rows = history.tracker.scan_present_rows(scan, replaces_points=True)
         except BrokerError as error:  # the next start reconciles the file
             history.tracker.error = f"the rows of its new query are unknown: {error}"

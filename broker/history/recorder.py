@@ -260,7 +260,7 @@ class HistoryRecorder:
         if change is None or not change.needs_reconciliation:
             return change
         try:
-            scan = partial(self._store.scan_query, history.definition.query)
+            scan = partial(self._store.queries.scan_query, history.definition.query)
             present_rows = history.tracker.scan_present_rows(scan, replaces_points=not delta.is_append_only)
         except BrokerError as error:
             log.error("history %s is reconciled at the next start: %s", history.definition.name, error)  # noqa: TRY400 - no bug

@@ -17,13 +17,7 @@ from .subscriptions import (
     SubscribesAbandoned,
     UnsubscribeRequest,
 )
-from .writes import (
-    GraphStoreWrite,
-    HistoryEditRequest,
-    JournalReplayRequest,
-    Update,
-    UpdateResult,
-)
+from .writes import GraphStoreWrite, HistoryEditRequest, JournalReplayRequest, Update, UpdateResult
 
 
 class OffloadedWork(Protocol):

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.opening import describe_missing_journal
@@ -35,10 +35,6 @@ from .settings.checking import CheckedSettings, check_settings
 from .settings.source import SettingsSource
 from .stores import open_store_without_derivers
 from .wiring import Broker, open_access_control
-
-if TYPE_CHECKING:
-    pass
-
 
 log = logging.getLogger("triplewire.broker.app")
 

@@ -95,7 +95,7 @@ class SendBacklog(NamedTuple):
 
 
 class BoundedSendQueue:
-    """The messages that wait to be sent to one subscriber, bounded by the `limits.outbox_*` settings."""
+    """The messages that wait to be sent to one subscriber, bounded by the `limits.send_queue_*` settings."""
 
     def __init__(self, limits: LimitsConfig) -> None:
         self._limits = limits

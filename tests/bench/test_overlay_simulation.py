@@ -324,7 +324,7 @@ def test_reports_connectivity_and_delays_when_nodes_fail_or_are_replaced():
             each_ms = 1000 * spent_s / max(number, 1)
             table.add(number, measured.mean_ms, measured.p99_ms, tracker.crossing(), more, each_ms)
         leaving = rng.choice(world.nodes)
-        world.move_group_to_background(f"new-{number}", leaving)
+        world.replace_node(f"new-{number}", leaving)
         started_at = time.process_time()
         more += tracker.leave(leaving) > 4
         tracker.join(f"new-{number}")

@@ -104,7 +104,9 @@ def reporting():
     """A broker with a report that no update changes."""
     with AutomatedBroker(retention=retention()) as broker:
         quads = parse_quads(f'GRAPH {REPORT_GRAPH} {{ :a :p 1 ; :at "2000-01-01T00:00:00Z"^^xsd:dateTime }}')
-        broker.store.derivers[DerivedKind.REPORT] = SimpleNamespace(recompute=lambda: QuadDelta(quads, frozenset()))
+        broker.store.derivers.by_kind[DerivedKind.REPORT] = SimpleNamespace(
+            recompute=lambda: QuadDelta(quads, frozenset())
+        )
         broker.store.recompute_derived_graphs(DerivedKind.REPORT)
         yield broker
 

@@ -119,7 +119,7 @@ class RandomlyDeferringCore:
         self.results_by_spuid = {}
         self.behind_spuids = frozenset()
         evaluate = self.store.query_evaluator.evaluate
-        here = partial(evaluate_with_variable_values, run_query=self.store._evaluate_on_this_thread)
+        here = partial(evaluate_with_variable_values, run_query=self.store.queries._evaluate_on_this_thread)
 
         def sometimes(query, given):
             if self.rng.random() < self.timeout_probability:

@@ -42,7 +42,7 @@ class AwsRegionModel:
         """Return the one-way delay from `a` to `b`, which differs from the reverse."""
         return one_way_ms(self.number[a], self.number[b])
 
-    def move_group_to_background(self, node, gone):
+    def replace_node(self, node, gone):
         """Replace the node `gone` with a new node in the same region."""
         self.number[node] = self.number.pop(gone)
         self.nodes[self.nodes.index(gone)] = node

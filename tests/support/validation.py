@@ -69,7 +69,7 @@ class ValidatingBroker(automation.AutomatedBroker):
 
     @property
     def health(self):
-        return self.store.validator.health()
+        return self.store.derivers.validator.health()
 
 
 def summarize_results(triples):

@@ -47,7 +47,7 @@ class PresentView:
         `PastView` also uses the present store. That is safe because a history's plan has no operators, and so evaluates
         nothing that depends on the dataset.
         """
-        return self._store.evaluate_without_time_limit(query, given)
+        return self._store.queries.evaluate_without_time_limit(query, given)
 
 
 class PatchedView:

@@ -63,7 +63,7 @@ def check_query(definition: HistoryDefinition, store: EmbeddedStore) -> None:
     """Raise `InvalidSetting` if a history's query cannot be evaluated."""
     try:  # on no graph at all, Oxigraph only checks the query, as for functions that it lacks
         with store.store_lock:
-            store.scan_query(replace(definition.query, readable_graphs=frozenset()), lambda _: None)
+            store.queries.scan_query(replace(definition.query, readable_graphs=frozenset()), lambda _: None)
     except RequestError as error:
         raise InvalidSetting(f"history.{definition.name}.query", error.description) from error
 

@@ -179,7 +179,7 @@ class Preparation:
                 return
             with self._store.store_lock:
                 self._advance_backlog()
-                self._store.scan_query(self.definition.query, take_unless_canceled)
+                self._store.queries.scan_query(self.definition.query, take_unless_canceled)
 
         rows = self._catch_up.tracker.scan_present_rows(scan, replaces_points=self._catch_up.replaces_points)
         rows.sequence = self.backlog.end.sequence

@@ -121,7 +121,7 @@ class AutomationPart(Part[AutomationSections]):
         changes, is_on_kafka = transition.changes, self.context.replication.cluster is not None
         transaction.make_final()
         if self._automation is None:
-            validator = self.context.engine.require_embedded_store().validator
+            validator = self.context.engine.require_embedded_store().derivers.validator
             has_queries = validator is not None and validator.has_queries
             # On Kafka, each new writer checks the derived graphs.
             if not (sections.trigger_updates or sections.expiry_rules or has_queries or is_on_kafka):

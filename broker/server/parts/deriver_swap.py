@@ -13,7 +13,7 @@ from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.protocol import BeforeWriteCallback, Reasoner, Validator, ignore_before_write
+from triplewire.broker.store.protocol import BeforeWriteCallback, Validator, ignore_before_write
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 
 if TYPE_CHECKING:
@@ -53,10 +53,10 @@ def start_derivers(store: EmbeddedStore, config: Config, sections: DeriverSectio
 
 def evaluate_shape_queries(store: EmbeddedStore) -> None:
     """Add the results of SPARQL constraints and targets to the reports of a store that no broker is serving."""
-    assert store.validator is not None
+    assert store.derivers.validator is not None
     with store.store_lock:
         write = partial(store.write_derived_graphs, before_write=ignore_before_write)
-        store.validator.evaluate_queries_once(store.evaluate, write)
+        store.derivers.validator.evaluate_queries_once(store.evaluate, write)
 
 
 class DeriverSwap:
@@ -73,10 +73,12 @@ class DeriverSwap:
         self._is_follower = bool(config.follow.url)
         self._is_on_kafka = bool(config.journal.kafka)
         self._reasoner = (
-            store.reasoner if "inference" in unchanged_sections else _create_reasoner(store, config, sections)
+            store.derivers.reasoner if "inference" in unchanged_sections else _create_reasoner(store, config, sections)
         )
         self._validator = (
-            store.validator if "validation" in unchanged_sections else _create_validator(store, config, sections)
+            store.derivers.validator
+            if "validation" in unchanged_sections
+            else _create_validator(store, config, sections)
         )
         self._delta = QuadDelta(frozenset(), frozenset())
         self._pause = None if store.query_evaluator is None else store.query_evaluator.release_store_lock_briefly
@@ -106,30 +108,33 @@ class DeriverSwap:
     def _compute_inferred_triples(self, *, is_start: bool) -> QuadDelta:
         if self._reasoner is None:
             return compute_removal_delta(self._store.dataset.store, DerivedKind.INFERRED, self._pause)
-        if self._reasoner is self._store.reasoner:  # it must forget what it has computed for a refused update
+        if self._reasoner is self._store.derivers.reasoner:  # it must forget what it has computed for a refused update
             return self._reasoner.add_consequences(self._delta)
         return self._delta if is_start and self._reasoner.resume_from_stamp() else self._reasoner.recompute()
 
     def write(self, before_write: BeforeWriteCallback) -> None:
         """Write the computed change as one update. After a `BrokerError`, the dataset is as it was."""
-        if self._store.reasoner is not None and self._store.reasoner is not self._reasoner:
-            self._store.reasoner.remove_stamp()
+        if self._store.derivers.reasoner is not None and self._store.derivers.reasoner is not self._reasoner:
+            self._store.derivers.reasoner.remove_stamp()
         self._store.write_derived_graphs(self._delta, before_write)
         self._is_written = True
 
     def install(self) -> None:
         """Apply the new rules and shapes to all further updates."""
         store = self._store
-        if self._is_written and self._reasoner is not None and self._reasoner is not store.reasoner:
+        if self._is_written and self._reasoner is not None and self._reasoner is not store.derivers.reasoner:
             self._reasoner.write_stamp()
-        for old, new in ((store.reasoner, self._reasoner), (store.validator, self._validator)):
+        for old, new in ((store.derivers.reasoner, self._reasoner), (store.derivers.validator, self._validator)):
             if old is not None and old is not new:
                 old.detach()
-        _install_derivers(store, self._reasoner, self._validator)
+        store.derivers.install(self._reasoner, self._validator)
 
     def discard(self) -> None:
         """Give up the new rules and shapes."""
-        for old, new in ((self._store.reasoner, self._reasoner), (self._store.validator, self._validator)):
+        for old, new in (
+            (self._store.derivers.reasoner, self._reasoner),
+            (self._store.derivers.validator, self._validator),
+        ):
             if new is not None and new is not old:
                 new.detach()
 
@@ -148,13 +153,6 @@ def _create_validator(store: EmbeddedStore, config: Config, sections: DeriverSec
     from triplewire.broker.validation.validator import ShapeValidator
 
     return ShapeValidator(store.dataset, config, store.query_evaluator, sections.shapes)
-
-
-def _install_derivers(store: EmbeddedStore, reasoner: Reasoner | None, validator: Validator | None) -> None:
-    store.reasoner = reasoner
-    store.validator = validator
-    derivers = {DerivedKind.INFERRED: reasoner, DerivedKind.REPORT: validator}
-    store.derivers = {kind: deriver for kind, deriver in derivers.items() if deriver is not None}
 
 
 @contextlib.contextmanager

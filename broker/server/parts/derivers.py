@@ -80,7 +80,9 @@ class DeriversPart(Part[DeriverSections]):
             report = totals.report()
             if state := report.pop("of").get(name):
                 status.report[name] = state | report | {"busy_s": round(report["busy_s"], 3)}
-        if (store := self.context.engine.embedded_store) is not None and (validator := store.validator) is not None:
+        if (store := self.context.engine.embedded_store) is not None and (
+            validator := store.derivers.validator
+        ) is not None:
             status.problems["validation"] = validator.describe_problem()
         return status
 
@@ -119,7 +121,10 @@ class _DeriversChange(Change):
         transaction.make_final()
 
     def adopt(self) -> None:
-        for name, deriver in (("inference", self._store.reasoner), ("validation", self._store.validator)):
+        for name, deriver in (
+            ("inference", self._store.derivers.reasoner),
+            ("validation", self._store.derivers.validator),
+        ):
             if deriver is None:
                 self._totals[name].remove(name)
             elif name not in self._transition.changes.unchanged:

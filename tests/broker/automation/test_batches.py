@@ -114,7 +114,7 @@ def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):
 
     def choose_and_replay(update, candidates, store, now_ns):
         batch = choose_batch(update, candidates, store, now_ns)
-        view = store.view_asserted_quads()
+        view = store.derivers.view_asserted_quads()
         asserted = {quad for quad in store.dataset.store if quad in view}
         together = asserted.difference(batch.deleted).union(batch.inserted)
         for run in batch.runs:

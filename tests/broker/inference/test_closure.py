@@ -56,7 +56,9 @@ def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_ot
                 assert broker.store.last_sequence_number - sequence <= 1
                 health = broker.store.health()
                 assert health["dataset"]["quads"] == len(quads)
-                assert broker.store.reasoner.health()["triples"] == sum(q.graph_name == INFERRED_GRAPH for q in quads)
+                assert broker.store.derivers.reasoner.health()["triples"] == sum(
+                    q.graph_name == INFERRED_GRAPH for q in quads
+                )
                 broker.check_subscriptions()
     with AutomatedBroker(**settings) as broker:
         assert broker.quads == set(asserted)

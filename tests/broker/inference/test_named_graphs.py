@@ -86,7 +86,7 @@ def draw_update(rng, broker):
 
 
 def check_health(broker):
-    health = broker.store.reasoner.health()
+    health = broker.store.derivers.reasoner.health()
     assert health["triples"] == sum(is_derived_graph(quad.graph_name) for quad in broker.quads)
     return health
 

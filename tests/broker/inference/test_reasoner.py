@@ -99,7 +99,7 @@ def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart
     with AutomatedBroker(inference=RULES, **settings) as broker:
         broker.update(f"INSERT DATA {{ :house :hasPart {', '.join(f':n{number}' for number in range(2500))} }}")
         broker.update("INSERT DATA { :hasPart rdfs:subPropertyOf [ owl:inverseOf :partOf ] }")
-        assert broker.store.reasoner.health()["background"] == 1
+        assert broker.store.derivers.reasoner.health()["background"] == 1
         broker.update("DELETE DATA { :house :hasPart :n0 }")
         assert len(broker.select(parts)) == 2499
     with AutomatedBroker(inference=RULES | {"max_triples": 1}, **settings) as broker:
@@ -119,10 +119,10 @@ def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, mo
             ("DELETE DATA { :C rdfs:subClassOf :D }", 1501),
         ):
             broker.update(update)
-            asserted = set(filter(broker.store.view_asserted_quads().__contains__, broker.quads))
+            asserted = set(filter(broker.store.derivers.view_asserted_quads().__contains__, broker.quads))
             assert len(asserted) == count
             assert broker.quads == compute_naive_closure(asserted)
-        assert broker.store.reasoner.health()["background"] == fork_count
+        assert broker.store.derivers.reasoner.health()["background"] == fork_count
 
 
 def test_short_update_with_many_consequences_leaves_the_event_loop():
@@ -148,7 +148,7 @@ def test_update_that_exceeds_a_limit_is_refused_whole_and_names_the_rule(setting
         with pytest.raises(error, match=r"rdfs-plus, line \d+"):
             broker.update(SCHEMA)
         assert len(broker.quads) == 3000
-        assert broker.store.reasoner.health()["refused"] == 1
+        assert broker.store.derivers.reasoner.health()["refused"] == 1
 
 
 def test_start_that_would_infer_too_much_fails_and_changes_nothing(tmp_path):
@@ -167,9 +167,9 @@ def test_record_without_quads_does_not_commit_the_inferences_of_a_refused_update
     def refuse(delta):
         raise Forbidden("refused")
 
-    before = broker.store.reasoner.health()["triples"]
+    before = broker.store.derivers.reasoner.health()["triples"]
     with broker.store.store_lock:
         with pytest.raises(Forbidden):
             broker.store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a a :C }}"), refuse)
         broker.store.write_history_edit("an edit of a history")
-    assert broker.store.reasoner.health()["triples"] == before
+    assert broker.store.derivers.reasoner.health()["triples"] == before

@@ -54,7 +54,7 @@ def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, t
             assert broker.store.dataset.health()["dataset"]["quads"] == len(broker.quads)
             if rules:
                 inferred_count = sum(quad.graph_name == INFERRED_GRAPH for quad in broker.quads)
-                assert broker.store.reasoner.health()["triples"] == inferred_count
+                assert broker.store.derivers.reasoner.health()["triples"] == inferred_count
             for verb in ("INSERT", "INSERT", "DELETE", "INSERT"):
                 update = f"{verb} DATA {{ {random_triple(rng)} }}"
                 broker.update(update)
@@ -83,7 +83,7 @@ def test_start_after_a_stop_does_not_count_the_inferred_triples(engine, tmp_path
         broker.update(SCHEMA)
 
     with mock.patch.object(RuleReasoner, "_count_inferred_triples") as count, start(tmp_path, engine) as broker:
-        assert broker.store.reasoner.health()["triples"] == 1
+        assert broker.store.derivers.reasoner.health()["triples"] == 1
     count.assert_not_called()
 
 

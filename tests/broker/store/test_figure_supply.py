@@ -115,7 +115,9 @@ def test_update_and_evaluation_on_the_core_do_not_wait_for_a_probe(store):
         assert len(update(store, f"INSERT {{ ?room :has ?u }} WHERE {where}").inserted) == 100
         wait_until(lambda: probing_threads)
         with store.store_lock:
-            assert len(store.evaluate_without_time_limit(Query(f"{PROLOGUE} SELECT * {where}"), None).rows) == 200
+            assert (
+                len(store.queries.evaluate_without_time_limit(Query(f"{PROLOGUE} SELECT * {where}"), None).rows) == 200
+            )
         assert threading.current_thread() not in probing_threads
         may_finish.set()
 

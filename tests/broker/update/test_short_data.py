@@ -136,6 +136,6 @@ def test_insert_data_fast_path_accepts_a_restricted_client_only_for_its_permitte
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
 def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(words):
     store = embedded()
-    store._fast_update_planners = store._fast_update_planners[:1]
-    store._general_update_planner = None
+    store._planning._fast_planners = store._planning._fast_planners[:1]
+    store._planning._general_planner = None
     assert len(store.apply_update(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -34,7 +34,7 @@ def test_results_that_retention_has_added_above_the_limit_survive_a_start_and_a_
         broker.advance(10**6)
     with ValidatingBroker(tmp_path, SENSOR_SHAPE, limit, store=store) as broker:
         assert (broker.list_results(), broker.health["omitted"]) == (["s Class tent", "t Class tent"], 0)
-        validator = broker.store.validator
+        validator = broker.store.derivers.validator
         assert not validator.revalidate(validator.recompute())
 
 
@@ -44,7 +44,7 @@ def test_incomplete_report_is_stable_refuses_only_new_violations_and_ends_with_i
     with ValidatingBroker(tmp_path, SENSOR_SHAPE, settings, store=store) as broker:
         quads = broker.quads
     with ValidatingBroker(tmp_path, SENSOR_SHAPE, settings, store=store) as broker:
-        validator = broker.store.validator
+        validator = broker.store.derivers.validator
         assert (broker.quads, broker.health["results"], broker.health["omitted"]) == (quads, 2, 3)
         assert not validator.revalidate(validator.recompute())
         broker.update("INSERT { ?s :in :room . :room a :Room } WHERE { ?s a :Sensor }")

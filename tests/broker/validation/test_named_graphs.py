@@ -228,4 +228,4 @@ def test_reports_follow_the_definition_after_each_random_edit(tmp_path, seed):
             for graph in filter(broker.store.dataset.store.contains_named_graph, (GRAPH, OTHER_GRAPH)):
                 expected = compute_expected_results(broker, shapes, graph, has_inference=has_inference)
                 assert read_results(broker, graph) == expected, (turtle, update)
-            assert not broker.store.validator.recompute(), (turtle, update)
+            assert not broker.store.derivers.validator.recompute(), (turtle, update)

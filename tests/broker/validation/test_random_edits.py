@@ -79,6 +79,6 @@ def test_reports_need_no_correction_after_recursive_shapes_inference_refusals_an
             except (StoreError, ValidationFailed):
                 assert broker.quads == before
             health = broker.health
-            assert not broker.store.validator.recompute(), update
+            assert not broker.store.derivers.validator.recompute(), update
             assert (health["results"], health["graphs"]) == (broker.health["results"], broker.health["graphs"])
         broker.check_subscriptions()

@@ -67,7 +67,7 @@ def test_report_has_the_expected_results(tmp_path, case):
         broker.execute(GraphStoreWrite(GraphStoreOperation.MERGE, None, read_as_ntriples(manifest, "dataGraph")))
         broker.settle()
         report = broker.read_graph(REPORT_GRAPH)
-        assert not broker.store.validator.recompute()
+        assert not broker.store.derivers.validator.recompute()
     expected = [quad.triple for quad in canonicalize_quads(manifest)]
     assert summarize_results(report) == summarize_results(expected)
     assert find_values(report, f"{SHACL}conforms") == find_values(expected, f"{SHACL}conforms")

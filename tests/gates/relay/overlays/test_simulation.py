@@ -79,7 +79,7 @@ def test_overlay_stays_connected_and_fast_under_churn():
     before, after = tracker.measured().mean_ms, []
     for number in range(4 * 256):
         gone = rng.choice(world.nodes)
-        world.move_group_to_background(f"new-{number}", gone)
+        world.replace_node(f"new-{number}", gone)
         assert tracker.leave(gone) <= 6
         assert largest_component_size(tracker.topology, tracker.topology.get_neighbors) == 255
         assert all(len(tracker.topology.get_neighbors(node)) == 4 for node in tracker.topology)

@@ -101,7 +101,7 @@ def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
         gone = rng.choice(world.nodes)
         peers = topology.get_neighbors(gone)
         linked = links_of_among(topology, peers)
-        world.move_group_to_background(f"new-{number}", gone)
+        world.replace_node(f"new-{number}", gone)
         changed = tracker.leave(gone)
         assert changed == 4 or not has_perfect_matching(sorted(peers), linked)
         assert changed <= 8

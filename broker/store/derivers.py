@@ -1,0 +1,69 @@
+"""Inference and validation, as steps of each write to the embedded store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import cast
+
+import pyoxigraph
+
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.rights import Rights
+from triplewire.broker.update.derived import protect_derived_graphs
+
+from .cached_view import CachedStoreView, ProtectedStoreView
+from .protocol import GraphDeriver, Reasoner, Validator
+
+
+class Derivers:
+    """The reasoner and the validator of a store, which extend each delta with the changes of their graphs.
+
+    Args:
+        dataset: The quads from which they derive.
+        pause: A function that lets other threads use the store during a long computation.
+
+    Attributes:
+        reasoner: The reasoner, if inference is on.
+        validator: The validator, if validation is on.
+        by_kind: Those two, by what they derive.
+    """
+
+    def __init__(self, dataset: Dataset, pause: Callable[[], None] | None) -> None:
+        self._dataset = dataset
+        self._pause = pause
+        self.install(None, None)
+
+    def install(self, reasoner: Reasoner | None, validator: Validator | None) -> None:
+        """Replace the reasoner and the validator. Call this only between updates."""
+        self.reasoner = reasoner
+        self.validator = validator
+        derivers = {DerivedKind.INFERRED: reasoner, DerivedKind.REPORT: validator}
+        self.by_kind: dict[DerivedKind, GraphDeriver] = {
+            kind: each for kind, each in derivers.items() if each is not None
+        }
+
+    def add_consequences(self, delta: QuadDelta, rights: Rights, *, is_refusable: bool = True) -> QuadDelta:
+        """Turn the change that a client, a trigger or retention asks for into the change of the store."""
+        if not self.by_kind:  # no derived graph exists, and the next start would delete one
+            if delta.created_graphs or delta.implicitly_created_graphs:
+                refuse_derived_graphs(delta.created_graphs | delta.implicitly_created_graphs)
+            return delta
+        delta = protect_derived_graphs(delta, self._pause)
+        if self.reasoner is not None:
+            with self._dataset.deleted_quad_tracker.measure_evaluation():
+                delta = self.reasoner.add_consequences(delta, rights)
+        return delta if self.validator is None else self.validator.add_results(delta, is_refusable=is_refusable)
+
+    def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
+        """Raise `ValidationFailed` if validation refuses a delta, or one of its displaced readings."""
+        if self.validator is not None:
+            for each in (delta, *delta.displaced):
+                self.validator.check_violations(each, rights)
+
+    def view_asserted_quads(self) -> pyoxigraph.Store:
+        """Return a view of the Oxigraph store for which `in` is false of inferred quads and of derived graphs."""
+        store = self._dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
+        view_class = ProtectedStoreView if self.by_kind else CachedStoreView
+        return cast("pyoxigraph.Store", view_class(store, self._dataset.match_quads))

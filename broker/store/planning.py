@@ -1,0 +1,67 @@
+"""The choice of the planner (`broker/update/planners.py`) that computes the delta of an update."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pyoxigraph
+
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.update.effects import Effect
+from triplewire.broker.update.elements import ElementPlan, plan_elements
+from triplewire.broker.update.planners import build_update_planners
+from triplewire.broker.update.snapshots import plan_snapshot
+from triplewire.broker.update.split import SplitUpdateText
+
+from .evaluator import TimeLimitedQueryEvaluator
+from .figure_supply import FigureReader, FigureSupply
+
+
+class UpdatePlanning:
+    """The planners of an `EmbeddedStore`, whose arguments it shares. Nothing here writes to the store."""
+
+    def __init__(
+        self,
+        dataset: Dataset,
+        sparql_config: SparqlConfig,
+        limits: LimitsConfig,
+        *,
+        figure_supply: FigureSupply,
+        evaluator: TimeLimitedQueryEvaluator | None,
+    ) -> None:
+        self._dataset = dataset
+        planners = build_update_planners(sparql_config, limits, evaluator, partial(FigureReader, figure_supply))
+        self._fast_planners = planners[:-1]
+        self._prepared_planner, self._general_planner = planners[-2:]
+
+    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
+        """Return the change that an update asks for, from the first planner that handles it."""
+        planners = self._fast_planners
+        # Only the prepared planner, which is the last one, can use the terms of a text that is already split.
+        for planner in reversed(planners) if type(update.sparql) is SplitUpdateText else planners:
+            delta = planner.compute_delta(store, update)
+            if delta is not None:
+                return delta
+        with self._dataset.deleted_quad_tracker.measure_evaluation():
+            delta = self._general_planner.compute_delta(store, update)
+        assert delta is not None, "the last planner handles every update"
+        return delta
+
+    def plan_elements(self, store: pyoxigraph.Store, update: Update) -> ElementPlan:
+        """Return the change that the update of an input asks for, with the outcome of each element."""
+        return plan_elements(update, partial(self._plan_with_effects, store), store)
+
+    def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+        plan = partial(self._plan_with_effects, store)
+        if (result := plan_snapshot(store, update, plan, self._prepared_planner)) is not None:
+            return result
+        effects: list[Effect] = []
+        delta = self._prepared_planner.compute_delta(store, update, effects)
+        if delta is None:
+            effects = []
+            with self._dataset.deleted_quad_tracker.measure_evaluation():
+                delta = self._general_planner.compute_delta(store, update, effects)
+        assert delta is not None, "the last planner handles every update"
+        return delta, effects
