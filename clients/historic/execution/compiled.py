@@ -20,7 +20,8 @@ from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_
 from triplewire.clients.historic.sources.sources import open_source_table, wrap_dataframe
 from triplewire.clients.historic.sources.table import SourceTable
 
-from .execution import MappedRows, apply_mapping_rules, build_joined_quad_records, build_quad_records
+from .execution import MappedRows, apply_mapping_rules, build_quad_records
+from .joins import build_joined_quad_records
 from .point_records import ROW_ORDER_COLUMNS, build_point_record
 from .rdf import parse_lines_to_quad_records, read_rdf_table
 from .repeated_hours import resolve_repeated_dst_hours

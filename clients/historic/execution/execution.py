@@ -17,7 +17,6 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.plan import (
     MappingPlan,
-    PercentEncoding,
     QuadMappingRule,
     RowRejectionReason,
     SourceFieldReference,
@@ -37,15 +36,13 @@ from triplewire.clients.historic.sources.table import (
 
 from .cells import RowRejectionCondition, any_true
 from .records import (
-    NQUADS_LINE_COLUMN,
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
     SubjectQuadsColumns,
     build_rejected_row_record,
     record_from_nquads_line,
-    records_from_nquads_lines,
 )
-from .statements import QuadColumns, build_subject_quads_record, join_terms_into_nquads
+from .statements import QuadColumns, build_subject_quads_record
 from .term_maps import RdfTermColumn, RdfTermColumnBuilder
 from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringColumnBuilder
 from .unpivot import POSITION_COLUMN, UnpivotedText
@@ -89,6 +86,10 @@ class MappedRows:
         frame = self.intermediate_columns.add_to_dataframe(self.source_table.dataframe)
         return frame.withColumn(_IS_ROW_VALID_COLUMN, self.is_valid)
 
+    def select_valid_rows(self) -> DataFrame:
+        """Return the rows that are not rejected, with only the table's columns."""
+        return self.dataframe.where(F.col(_IS_ROW_VALID_COLUMN)).select(*self.source_table.dataframe.columns)
+
 
 def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     """Build the Spark columns that turn each row of `table` into quads, or reject it, by the mapping's rules.
@@ -105,7 +106,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
         rule.skip_if_null_fields: [] for rule in rules
     }
     for rule in rules:
-        has_inputs = _rule_preconditions_met(builder, rule)
+        has_inputs = check_rule_preconditions(builder, rule)
         for key, (reason, flag) in _collect_rule_rejections(builder, rule):
             if key not in flags:
                 flags[key] = (reason, flag if has_inputs is None else has_inputs & flag)
@@ -118,13 +119,13 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     for rule in rules:
         if rule.join is not None:
             continue
-        has_inputs = _rule_preconditions_met(builder, rule)
+        has_inputs = check_rule_preconditions(builder, rule)
         if not rejects_whole_row:
             has_inputs = builder.text_builder.get_or_build(
                 ("valid", rule.skip_if_null_fields),
                 partial(_store_group_validity, builder, rule, flags_by_group[rule.skip_if_null_fields]),
             )
-        quad = QuadColumns(tuple(_build_terms_from_own_row(builder, rule)), has_inputs)
+        quad = QuadColumns(tuple(build_terms_from_own_row(builder, rule)), has_inputs)
         if quad.terms[0].is_array:
             line_arrays.append(quad.build_nquads_line())
         else:
@@ -156,7 +157,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
 def _store_group_validity(builder: RdfTermColumnBuilder, rule: QuadMappingRule, flags: list[Column]) -> Column:
     """Return a stored column that is true if the group of `rule` applies to a row, and none of `flags` rejects it."""
     is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(flags)
-    has_inputs = _rule_preconditions_met(builder, rule)
+    has_inputs = check_rule_preconditions(builder, rule)
     return builder.text_builder.intermediate_columns.store(
         ROW_VALIDITY_SELECT_STEP,
         rule.skip_if_null_fields,
@@ -248,21 +249,13 @@ def build_rejection_json(
     )
 
 
-def build_joined_quad_records(rows: MappedRows, parents: dict[str, SourceTable], base_iri: str) -> list[DataFrame]:
-    """Evaluate each mapping rule that joins another source, and return one frame of quads for each rule."""
-    return [
-        _evaluate_join_rule(rows, rule, join, parents[join.parent_source_name], base_iri)
-        for rule, join in rows.rules_with_joins
-    ]
-
-
-def _build_terms_from_own_row(builder: RdfTermColumnBuilder, rule: QuadMappingRule) -> list[RdfTermColumn]:
+def build_terms_from_own_row(builder: RdfTermColumnBuilder, rule: QuadMappingRule) -> list[RdfTermColumn]:
     """Return the RDF terms that a mapping rule takes from the row itself, and not from a joined row."""
     terms = (rule.subject, rule.predicate, None if rule.join else rule.object, rule.graph)
     return [builder.build(term) for term in terms if term is not None]
 
 
-def _rule_preconditions_met(builder: RdfTermColumnBuilder, rule: QuadMappingRule) -> Column | None:
+def check_rule_preconditions(builder: RdfTermColumnBuilder, rule: QuadMappingRule) -> Column | None:
     """Return a column that is true if a row has values in all of the rule's `skip_if_null_fields`.
 
     Return None if the rule has no such fields.
@@ -279,7 +272,7 @@ def _collect_rule_rejections(
     builder: RdfTermColumnBuilder, rule: QuadMappingRule
 ) -> list[tuple[Hashable, RowRejectionCondition]]:
     """Return the conditions under which a mapping rule rejects a row, each with a key for deduplication."""
-    terms = _build_terms_from_own_row(builder, rule)
+    terms = build_terms_from_own_row(builder, rule)
     flags = [flag for term in terms for flag in term.rejection_conditions]
     keyed_flags: list[tuple[Hashable, RowRejectionCondition]] = [
         ((rule.skip_if_null_fields, reason, id(flag)), (reason, flag)) for reason, flag in flags
@@ -309,63 +302,6 @@ def _combine_rejection_conditions(flags: list[RowRejectionCondition]) -> tuple[C
     flagged_reasons = _collect_distinct_texts([F.when(flag, reason.value) for reason, flag in flags])
     reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.sort_array(flagged_reasons))
     return fault.isNull() & ~any_true([flag for _, flag in flags]), reasons
-
-
-def _evaluate_join_rule(
-    rows: MappedRows, rule: QuadMappingRule, join: SourceJoin, parent: SourceTable, base_iri: str
-) -> DataFrame:
-    """Evaluate a mapping rule whose object comes from another source, and return one record for each quad."""
-    builder = RdfTermColumnBuilder(StringColumnBuilder(rows.source_table), base_iri)
-    terms = _build_terms_from_own_row(builder, rule)
-    has_inputs = _rule_preconditions_met(builder, rule)
-    keys = [builder.text_builder.build(child, PercentEncoding.NONE).text for child, _ in join.child_parent_key_pairs]
-    child_columns = [
-        *[_as_term_array(term).alias(f"term{n}") for n, term in enumerate(terms)],
-        *_alias_columns_with_numbers("key", keys),
-    ]
-    # Start again from the table's columns, because the new intermediate columns reuse the names of the earlier
-    # ones.
-    valid_rows = rows.dataframe.where(F.col(_IS_ROW_VALID_COLUMN)).select(*rows.source_table.dataframe.columns)
-    children = (
-        builder.text_builder.intermediate_columns.add_to_dataframe(valid_rows)
-        .where(F.lit(True) if has_inputs is None else has_inputs)
-        .select(*child_columns)
-    )
-    parents = _select_join_parent_objects(RdfTermColumnBuilder(StringColumnBuilder(parent), base_iri), rule, join)
-    pairs = children.join(parents, [f"key{n}" for n in range(len(keys))]) if keys else children.crossJoin(parents)
-    joined_terms = [RdfTermColumn(F.col(f"term{n}"), is_array=True) for n in range(len(terms))]
-    joined_terms.insert(2, RdfTermColumn(F.col("object"), is_array=True))
-    lines = pairs.select(F.explode(join_terms_into_nquads(joined_terms)).alias(NQUADS_LINE_COLUMN)).where(
-        F.col(NQUADS_LINE_COLUMN).isNotNull()
-    )
-    return records_from_nquads_lines(lines)
-
-
-def _select_join_parent_objects(
-    parent_builder: RdfTermColumnBuilder, rule: QuadMappingRule, join: SourceJoin
-) -> DataFrame:
-    """Return the join keys of each row of the joined (parent) source, and the object that it gives the quad.
-
-    Rows that cannot be parsed, or whose term is invalid, are skipped.
-    """
-    object_term = parent_builder.build(rule.object)
-    keys = _alias_columns_with_numbers(
-        "key",
-        [parent_builder.text_builder.build(key, PercentEncoding.NONE).text for _, key in join.child_parent_key_pairs],
-    )
-    is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true([flag for _, flag in object_term.rejection_conditions])
-    frame = parent_builder.text_builder.intermediate_columns.add_to_dataframe(
-        parent_builder.text_builder.source_table.dataframe
-    ).where(is_valid)
-    return frame.select(_as_term_array(object_term).alias("object"), *keys)
-
-
-def _alias_columns_with_numbers(prefix: str, columns: list[Column]) -> list[Column]:
-    return [column.alias(f"{prefix}{n}") for n, column in enumerate(columns)]
-
-
-def _as_term_array(term: RdfTermColumn) -> Column:
-    return term.term if term.is_array else F.array_compact(F.array(term.term))
 
 
 def _is_value_missing(terms: Sequence[RdfTermColumn], flags: Sequence[RowRejectionCondition]) -> Column:

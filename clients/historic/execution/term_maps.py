@@ -140,7 +140,20 @@ class RdfTermColumnBuilder:
                 wildcard_references, partial(_is_term_rejected_for_reason, term, reason)
             )
             flags[reason] = F.exists(flag_array, lambda flag: flag)
-        return RdfTermColumn(F.array_compact(terms), tuple(flags.items()), is_array=True)
+        # The arrays of a rule's terms are multiplied with each other, so repeated terms must go first.
+        return RdfTermColumn(F.array_distinct(F.array_compact(terms)), tuple(flags.items()), is_array=True)
+
+    def build_join_key(self, key: MappingExpression) -> RdfTermColumn:
+        """Return the text that one side of a join condition compares, or an array of texts for a path with `[*]`."""
+
+        def build_text(builder: RdfTermColumnBuilder) -> Column:
+            return builder.text_builder.build(key, PercentEncoding.NONE).text
+
+        wildcard_references = sorted(_find_wildcard_references(TermMap(key, TermType.LITERAL)), key=str)
+        if not wildcard_references:
+            return RdfTermColumn(build_text(self))
+        texts = self.map_wildcard_combinations(wildcard_references, build_text)
+        return RdfTermColumn(F.array_distinct(texts), is_array=True)
 
     def row_has_value(self, reference: SourceFieldReference) -> Column:
         """Return a column that is true if a row has a non-null value in the source field that `reference` names."""

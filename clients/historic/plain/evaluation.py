@@ -99,7 +99,11 @@ def map_sources(
 
 
 class SourceMapper:
-    """The rules of a mapping for one source. A join searches all `parent_rows` for each row."""
+    """The rules of a mapping for one source.
+
+    Only Spark imports a mapping with joins. The join here is the naive one with which tests compare Spark's: it
+    searches all `parent_rows` for each row.
+    """
 
     def __init__(
         self, mapping: MappingPlan, source: MappingSource, parent_rows: Mapping[str, Sequence[Row]] | None = None
@@ -197,6 +201,8 @@ class RowEvaluator:
                 terms += self._format_terms(term_map, text, datatype)
             except RowRejected as rejection:
                 self.rejections.append((rejection.args[0], ""))
+        if len(terms) > 1:
+            terms = list(dict.fromkeys(terms))  # `build_quads` would multiply repeated terms.
         if len(self.rejections) == rejection_count:
             is_constant = isinstance(term_map.expression, ConstantTerm) and term_map.type is TermType.IRI
             (self.mapper.constant_terms if is_constant else self._valid_terms)[key] = terms

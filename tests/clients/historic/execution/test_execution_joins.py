@@ -7,13 +7,16 @@ import json
 from functools import reduce
 
 import pytest
+from support.joined_readings import SENSOR_COUNT, write_joined_readings
 from support.record_lines import lines_in
 
 from triplewire.clients.historic.execution.execution import (
     apply_mapping_rules,
-    build_joined_quad_records,
     build_quad_records,
 )
+from triplewire.clients.historic.execution.joins import build_joined_quad_records
+from triplewire.clients.historic.mapping_run import run_mapping
+from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.plain.evaluation import map_sources
 from triplewire.clients.historic.plan import (
     ConstantTerm,
@@ -89,6 +92,9 @@ RULES = (
         TermMap(SourceFieldReference("site", ("site",)), TermType.IRI, base_iri="http://raw/"),
         SourceJoin("stations", ((STATION, NAME),)),
     ),
+    join_rule(
+        6, SITE, SourceJoin("stations", ((SourceFieldReference("kind"), SourceFieldReference("k", ("kinds", None))),))
+    ),
 )
 
 
@@ -114,7 +120,7 @@ def made(spark, tmp_path_factory):
 
 
 def test_spark_joins_give_same_quads_and_rejected_rows_as_python_reference(made):
-    """The rules cover zero to two keys, templates, constants, nulls, and invalid rows on both sides."""
+    """The rules cover zero to two keys, templates, constants, lists, nulls, and invalid rows on both sides."""
     mapping, result = made
     nulled = [{name: value or None for name, value in row.items()} for row in READINGS]
     expected, rejections = map_sources({"readings": nulled, "stations": STATIONS}, mapping)
@@ -123,4 +129,12 @@ def test_spark_joins_give_same_quads_and_rejected_rows_as_python_reference(made)
     assert [(row["source"], row["place"] - 1, row["reasons"]) for row in rejected if row["reasons"] != ["header"]] == [
         (name, number, [str(reason)]) for name, number, reason in rejections
     ]
-    assert {f"urn:{number}" for number in range(6)} <= {line.split("> <")[1].partition(">")[0] for line in expected}
+    assert {f"urn:{number}" for number in range(7)} <= {line.split("> <")[1].partition(">")[0] for line in expected}
+
+
+def test_join_makes_each_quad_once_although_both_sides_repeat_their_keys(spark, tmp_path):
+    row_count = 300
+    mapping = read_mapping(write_joined_readings(tmp_path, row_count, SENSOR_COUNT))
+    report = run_mapping(spark, mapping, {}, str(tmp_path / "out"))
+    assert (report.rows, report.quads) == (row_count, 3 * row_count + SENSOR_COUNT)
+    assert report.duplicates == row_count - SENSOR_COUNT, "only the types of the sensors are repeated"

@@ -12,9 +12,9 @@ from support.rml_case import EXCEPTIONS, cases
 
 from triplewire.clients.historic.execution.execution import (
     apply_mapping_rules,
-    build_joined_quad_records,
     build_quad_records,
 )
+from triplewire.clients.historic.execution.joins import build_joined_quad_records
 from triplewire.clients.historic.sources.sources import open_source_table
 
 pytestmark = pytest.mark.slow

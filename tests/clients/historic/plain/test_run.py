@@ -146,3 +146,21 @@ def test_omissions_are_counted_with_adaptive_execution(spark, tmp_path, rows):
     report = assert_same_results(spark, PointMapping(plan, ("sensor",), ("key",)), tmp_path, part_count=1)
 
     assert (report.filtered, report.missing_cells) == (1, {"t": 1} if rows else {})
+
+
+def write_repeated_list_values(folder):
+    """Write a row whose lists each repeat two values, and return a mapping that combines the lists."""
+    (folder / "a.json").write_text(json.dumps({"rooms": ["a", "b"] * 50, "units": [1, 2] * 50}))
+    (folder / "m.yml").write_text(
+        "mappings: {m: {sources: a.json~jsonpath, s: 'http://e/$(rooms[*])', po: [[urn:p, '$(units[*])']]}}"
+    )
+    return read_mapping(folder / "m.yml")
+
+
+def test_repeated_values_of_lists_are_not_multiplied(tmp_path):
+    report = run_mapping_without_spark(write_repeated_list_values(tmp_path), {}, str(tmp_path / "out"))
+    assert (report.quads, report.duplicates) == (4, 0)
+
+
+def test_repeated_values_of_lists_give_the_same_result(spark, tmp_path):
+    assert_same_results(spark, write_repeated_list_values(tmp_path), tmp_path, 1)
