@@ -11,7 +11,7 @@ from .plan import ConstantTerm, SourceFieldReference, StringTemplate
 _TEMPLATE_TOKEN_REGEX = re.compile(r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)")
 _TEMPLATE_ESCAPE_REGEX = re.compile(r"\\([{}\\])")
 _JSON_PATH_STEP_REGEX = re.compile(
-    r"""\.(?P<name>[^.\[\]'"*\s$][^.\[\]'"*]*)"""
+    r"""\.(?P<name>[^.\[\]'"*\s][^.\[\]'"*]*)"""
     r"""|\[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]|\[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]"""
     r"""|\[\s*(?P<index>0|[1-9][0-9]{0,8})\s*\]|(?P<all>\.\*|\[\s*\*\s*\])""",
     re.VERBOSE,
@@ -69,7 +69,8 @@ def parse_json_path(text: str) -> JsonPathSteps:
 
     `$.a.b`, `a.b` and `$['a']["b"]` all give (`a`, `b`). `[0]` selects one element, and `[*]` and `.*` select
     all (None). A text without `$` is a name or several dotted names, and may contain spaces, as in `Country
-    Code`.
+    Code`. Beyond the RFC, and as in other RML tools, a dot may precede a bracket (`$.[*]`), and a later name may start
+    with `$` (`_id.$oid`).
 
     Raises:
         MappingProblem: The text is not a JSONPath, or uses an unsupported feature.
@@ -80,6 +81,8 @@ def parse_json_path(text: str) -> JsonPathSteps:
     )
     steps: list[str | int | None] = []
     while remaining:
+        if remaining.startswith(".["):
+            remaining = remaining[1:]
         step = _JSON_PATH_STEP_REGEX.match(remaining)
         if step is None:
             raise MappingProblem(f"{text!r} is not a supported JSONPath at {remaining!r}")

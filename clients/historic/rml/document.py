@@ -33,21 +33,28 @@ class RmlDocument:
         self.base_iri = base_iri
         self._properties_by_subject: dict[RmlTerm, dict[str, list[RmlTerm]]] = {}
         self._declared_triples_maps: set[RmlTerm] = set()
+        self._function_calls: set[RmlTerm] = set()
         for subject, predicate, value in _read_triples(path, base_iri):
             name = rml_local_name(predicate.value)
             is_type = predicate.value == f"{RDF}type"
             if is_type and isinstance(value, NamedNode) and rml_local_name(value.value) == "TriplesMap":
                 self._properties_by_subject.setdefault(subject, {})
                 self._declared_triples_maps.add(subject)
+            if name == "functionValue":
+                self._function_calls.add(value)
             if name is not None:
                 self._properties_by_subject.setdefault(subject, {}).setdefault(name, []).append(value)
 
     def list_triples_maps(self) -> list[RmlNode]:
-        """Return the nodes that have the type TriplesMap or a property of triples maps, in document order."""
+        """Return the nodes that have the type TriplesMap or a property of triples maps, in document order.
+
+        A function call has such properties too, and is left out.
+        """
         return [
             RmlNode(self, term, "triples map")
             for term, properties in self._properties_by_subject.items()
-            if TRIPLES_MAP_PROPERTIES & properties.keys() or term in self._declared_triples_maps
+            if (TRIPLES_MAP_PROPERTIES & properties.keys() or term in self._declared_triples_maps)
+            and term not in self._function_calls
         ]
 
     def get_properties(self, term: RmlTerm) -> dict[str, list[RmlTerm]]:
@@ -79,7 +86,7 @@ class RmlNode:
         """
         allowed = ALLOWED_PROPERTIES_BY_NODE_KIND[self.role_in_mapping]
         for name in self._values_by_property:
-            if name in UNSUPPORTED_PROPERTIES:
+            if name in UNSUPPORTED_PROPERTIES and name not in allowed:
                 raise MappingProblem(f"{self.role_in_mapping}: {name} is not supported: {UNSUPPORTED_PROPERTIES[name]}")
             if name not in allowed | IGNORED_PROPERTIES:
                 raise MappingProblem(
@@ -128,6 +135,10 @@ class RmlNode:
         """
         term = self.get_single_property_value(name)
         return None if term is None else self.create_child_node(term, name, role)
+
+    def has_function(self, term: RmlTerm) -> bool:
+        """Return whether `term`, a value of one of the node's properties, calls a function."""
+        return "functionValue" in self._document.get_properties(term)
 
     def create_child_node(self, term: RmlTerm, name: str, role: str) -> RmlNode:
         """Wrap `term`, a value of the property `name`, as an RML node, validated for a `role` such as `object map`.

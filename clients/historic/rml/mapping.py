@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from pyoxigraph import BlankNode, NamedNode
+from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import MappingProblem, MappingProblemCollector
@@ -29,8 +29,9 @@ from triplewire.clients.historic.plan import (
 )
 
 from .document import RmlDocument, RmlNode
+from .join_conditions import parse_join_condition
 from .sources import LogicalSourceRegistry
-from .terms import TermMapParser, create_term_parser
+from .terms import TermMapParser, create_term_parser, unquote_iri
 from .vocabulary import RmlTerm, rml_local_name
 
 _RDF_TYPE_PREDICATE_MAP = constant_iri_term_map(RDF + "type")
@@ -82,7 +83,8 @@ class _TriplesMapParser:
         """
         node.validate_properties()
         context = _parse_triples_map_context(node, self._sources.register(node))
-        for class_ in context.subject_classes:
+        for term in context.subject_classes:
+            class_ = unquote_iri(term) if isinstance(term, Literal) else term
             if not isinstance(class_, NamedNode):
                 raise MappingProblem(f"subject map: the class {class_} is not an IRI")
             for graph in _distinct_graphs_or_default(context.graph_maps):
@@ -136,13 +138,10 @@ class _TriplesMapParser:
                 f"object map: the parentTriplesMap {parent_term} is not a triples map of this document"
             )
         parent_context = _parse_triples_map_context(parent, self._sources.register(parent))
-        conditions = node.get_children("joinCondition", "join condition")
+        conditions = node.get_property_values("joinCondition")
         if conditions:
             key_pairs = tuple(
-                (
-                    context.term_parser.parse_join_key(condition, "child", "childMap"),
-                    parent_context.term_parser.parse_join_key(condition, "parent", "parentMap"),
-                )
+                parse_join_condition(node, condition, context.term_parser, parent_context.term_parser)
                 for condition in conditions
             )
             return parent_context.subject_map, SourceJoin(parent_context.source.name, key_pairs)

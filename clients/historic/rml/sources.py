@@ -172,6 +172,8 @@ def _parse_rml_iterator(node: RmlNode, format_: str) -> str:
 
 def _parse_csv_dialect_character(dialect: RmlNode | None, name: str, default: str) -> str:
     character = dialect.get_property_text(name) if dialect is not None else None
+    if character == r"\t":  # YAML keeps the backslash in single quotes, and yarrrml-parser passes it on.
+        return "\t"
     if character is not None and len(character) != 1:
         raise MappingProblem(f"dialect: {name} must be one character, not {character!r}")
     return character or default

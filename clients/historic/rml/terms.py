@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from pyoxigraph import BlankNode, NamedNode
+from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
@@ -91,6 +92,8 @@ class TermMapParser:
         """
         if isinstance(term, BlankNode):
             raise MappingProblem(f"{role}: a constant can't be a blank node")
+        if TermType.LITERAL not in _TERM_TYPES_BY_MAP_KIND[role]:
+            term = unquote_iri(term)
         type_ = TermType.IRI if isinstance(term, NamedNode) else TermType.LITERAL
         if type_ not in _TERM_TYPES_BY_MAP_KIND[role]:
             raise MappingProblem(f"{role}: {term} is {_TERM_TYPE_LABELS[type_]}, which is not allowed there")
@@ -114,7 +117,15 @@ class TermMapParser:
             raise MappingProblem(f"join condition: there must be one {shortcut_name}")
         if text is not None:
             return self.parse_reference(text)
-        return self._parse_expression(maps[0], self._find_expression_property(maps[0]))
+        return self.parse_expression(maps[0])
+
+    def parse_expression(self, node: RmlNode) -> MappingExpression:
+        """Parse the reference, template or constant of a node.
+
+        Raises:
+            MappingProblem: The node does not have exactly one expression, or has an invalid one.
+        """
+        return self._parse_expression(node, self._find_expression_property(node))
 
     def parse_reference(self, text: str) -> SourceFieldReference:
         """Parse a column name, or a JSONPath if the source is JSON.
@@ -171,13 +182,11 @@ class TermMapParser:
         return type_and_encoding
 
     def _parse_constant_term_map(self, node: RmlNode, term: RmlTerm) -> TermMap:
+        declared_type = self._parse_term_type(node, "constant")[0] if node.get_property_values("termType") else None
+        if declared_type is TermType.IRI and isinstance(term, Literal):
+            term = unquote_iri(term)
         term_map = self.parse_constant(term, node.role_in_mapping)
-        declared_type = node.get_single_property_value("termType")
-        if (
-            declared_type is not None
-            and _TYPE_AND_ENCODING_BY_RML_NAME.get(rml_local_name(declared_type.value) or "", (None,))[0]
-            is not term_map.type
-        ):
+        if declared_type not in (None, term_map.type):
             raise MappingProblem(
                 f"{node.role_in_mapping}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, "
                 "but the term type is different"
@@ -224,6 +233,17 @@ class TermMapParser:
         if term_map.expression.value == RDF + "langString":
             raise MappingProblem("object map: rdf:langString needs a language, not a datatype")
         return term_map.expression.value
+
+
+def unquote_iri(term: NamedNode | Literal) -> NamedNode | Literal:
+    """Convert a string that is an absolute IRI to that IRI, and return any other term unchanged.
+
+    R2RML 7.1 forbids the quotes, but yarrrml-parser writes constant subjects and graphs with them.
+    """
+    if isinstance(term, Literal) and term.datatype.value == XSD + "string":
+        with suppress(ValueError):
+            return NamedNode(term.value)
+    return term
 
 
 def _value_format_for_datatype(

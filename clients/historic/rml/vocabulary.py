@@ -38,15 +38,7 @@ TRIPLES_MAP_PROPERTIES = {"logicalSource", "logicalTable", "subjectMap", "subjec
 
 ALLOWED_PROPERTIES_BY_NODE_KIND: dict[str, set[str]] = {
     "triples map": TRIPLES_MAP_PROPERTIES | {"baseIRI"},
-    "logical source": {
-        "source",
-        "referenceFormulation",
-        "iterator",
-        "tableName",
-        "sqlQuery",
-        "query",
-        "sqlVersion",
-    },
+    "logical source": {"source", "referenceFormulation", "iterator", "tableName", "sqlVersion"},
     "source": {"path", "root", "null", "encoding", "compression", "csvw:url", "csvw:dialect", "csvw:null"},
     "dialect": {"csvw:delimiter", "csvw:quoteChar", "csvw:encoding", "csvw:header"},
     "subject map": _TERM_MAP_PROPERTIES | {"class", "graph", "graphMap", "inverseExpression"},
@@ -58,6 +50,10 @@ ALLOWED_PROPERTIES_BY_NODE_KIND: dict[str, set[str]] = {
     "datatype map": _TERM_MAP_PROPERTIES,
     "join condition": {"child", "parent", "childMap", "parentMap"},
     "join map": _RML_EXPRESSION_PROPERTIES,
+    "join function": {"functionValue", "termType"},
+    "function call": {"predicateObjectMap", "logicalSource"},
+    "function parameter": {"predicate", "predicateMap", "objectMap"},
+    "function argument": _TERM_MAP_PROPERTIES | {"parentTermMap"},
 }
 
 UNSUPPORTED_PROPERTIES: dict[str, str] = {

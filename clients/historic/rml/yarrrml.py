@@ -28,10 +28,12 @@ RmlTriple = tuple[RmlTerm, NamedNode, RmlTerm]
 
 YARRRML_SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
 _RDF_TYPE: Final = f"{DEFAULT_PREFIXES['rdf']}type"
+_LANGUAGE_STRING_DATATYPES: Final = ("rdf:langString", f"{DEFAULT_PREFIXES['rdf']}langString")
 _FIELD_REFERENCE_PATTERN: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
 _RML_FORMULATION_BY_YARRRML_NAME: Final = {"csv": "CSV", "jsonpath": "JSONPath", "xpath": "XPath"}
 _RML_TERM_TYPE_BY_YARRRML_NAME: Final = {"iri": "IRI", "literal": "Literal", "blank": "BlankNode"}
 _MAPPINGS_KEY_ALIASES: Final = ("mappings", "mapping", "m")
+_SOURCE_KEY_ALIASES: Final = ("sources", "source")
 _SUBJECT_KEY_ALIASES: Final = ("subjects", "subject", "s")
 _PREDICATE_OBJECT_KEY_ALIASES: Final = ("predicateobjects", "predicateobject", "po")
 _PREDICATE_KEY_ALIASES: Final = ("predicates", "predicate", "p")
@@ -39,6 +41,14 @@ _OBJECT_KEY_ALIASES: Final = ("objects", "object", "o")
 _GRAPH_KEY_ALIASES: Final = ("graphs", "graph", "g")
 _FUNCTION_KEY_ALIASES: Final = ("function", "fn", "f")
 _PARAMETER_KEY_ALIASES: Final = ("parameters", "pms")
+_MAPPING_KEYS: Final = (
+    *_SOURCE_KEY_ALIASES,
+    *_SUBJECT_KEY_ALIASES,
+    *_PREDICATE_OBJECT_KEY_ALIASES,
+    *_GRAPH_KEY_ALIASES,
+    "authors",
+)
+_PAIR_KEYS: Final = (*_PREDICATE_KEY_ALIASES, *_OBJECT_KEY_ALIASES, *_GRAPH_KEY_ALIASES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,32 +108,31 @@ class _YarrrmlTranslator:
         )
         tables = {name: mappings.get_table(name) for name in mappings.list_keys_and_mark_valid()}
         for name, table in tables.items():
-            self._triples_maps_by_name[name] = table.parse_or_record_problem(
-                "sources", partial(self._expand_triples_maps, name, table), []
-            )
+            _mark_keys_valid(table, _MAPPING_KEYS)
+            self._reject_functions(table)
+            self._triples_maps_by_name[name] = self._expand_triples_maps(name, table)
         for name, table in tables.items():
             for triples_map in self._triples_maps_by_name[name]:
-                self._emit_triples_map(triples_map, table)
-            table.get("authors")
+                table.parse_or_record_problem("", partial(self._emit_triples_map, triples_map, table), None)
             table.reject_unknown_keys()
         self._yaml_document.get("authors")
         self._yaml_document.reject_unknown_keys()
 
     def _expand_triples_maps(self, name: str, table: ConfigTable) -> list[_YarrrmlTriplesMap]:
-        subjects = as_list(_get_aliased_value(table, _SUBJECT_KEY_ALIASES))
-        if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
-            raise MappingProblem(
-                "the mapping needs subjects that are strings, also for blank nodes; functions can't be called"
-            )
-        sources = self._parse_sources(_get_aliased_value(table, ("sources", "source")))
-        if not sources:
-            raise MappingProblem("the mapping has no source")
+        subjects = table.parse_or_record_problem("subjects", partial(_parse_subjects, table), [])
+        sources = table.parse_or_record_problem("sources", partial(self._parse_mapping_sources, table), [])
         pairs = enumerate(product(sources, subjects), start=1)
         base_name = f"{self._triples_map_base_iri}{quote(name, safe='')}"
         return [
             _YarrrmlTriplesMap(NamedNode(base_name if number == 1 else f"{base_name}-{number}"), source, subject)
             for number, (source, subject) in pairs
         ]
+
+    def _parse_mapping_sources(self, table: ConfigTable) -> list[dict[str, Any]]:
+        sources = self._parse_sources(_get_aliased_value(table, _SOURCE_KEY_ALIASES))
+        if not sources:
+            raise MappingProblem("the mapping has no source")
+        return sources
 
     def _parse_sources(self, value: Any) -> list[dict[str, Any]]:
         """Return sources as dictionaries, whether inline, named, or written as `[data.json~jsonpath, $.rows]`."""
@@ -148,7 +157,6 @@ class _YarrrmlTranslator:
         return [source for entry in entries for source in self._parse_sources(entry)]
 
     def _emit_triples_map(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> None:
-        self._reject_functions(table)
         self._emit_triple(
             triples_map.iri,
             "logicalSource",
@@ -166,6 +174,7 @@ class _YarrrmlTranslator:
             pair_table = self._wrap_as_config_table(
                 value if isinstance(value, dict) else _expand_predicate_object_shorthand(value), path
             )
+            _mark_keys_valid(pair_table, _PAIR_KEYS)
             pair_node = pair_table.parse_or_record_problem(
                 "", partial(self._emit_predicate_object_map, triples_map, pair_table), None
             )
@@ -231,7 +240,7 @@ class _YarrrmlTranslator:
         extra_properties: dict[str, Any] = {
             "termType": NamedNode(RML + _RML_TERM_TYPE_BY_YARRRML_NAME.get(type_, quote(type_)))
         }
-        if datatype:
+        if datatype and not (language and datatype in _LANGUAGE_STRING_DATATYPES):
             extra_properties["datatypeMap"] = self._emit_blank_node(**self._translate_template(datatype, is_iri=True))
         if language:
             extra_properties["languageMap"] = self._emit_blank_node(**self._translate_template(language, is_iri=False))
@@ -262,14 +271,19 @@ class _YarrrmlTranslator:
     def _emit_join_condition(self, parameters: list[Any]) -> BlankNode:
         """Emit the join condition for `[str1, $(id)], [str2, $(other)]`.
 
-        A third element names the side: subject or object.
+        A third element names the side: subject or object. By default, `str1` is the subject's side.
         """
         if len(parameters) != 2 or not all(
             isinstance(parameter, list) and len(parameter) in (2, 3) for parameter in parameters
         ):
             raise MappingProblem("the function equal needs two parameters, such as [str1, $(id)]")
         first, second = parameters
-        if [*first, "s"][2] in _OBJECT_KEY_ALIASES or [*second, "o"][2] in _SUBJECT_KEY_ALIASES:
+        first_side = _find_parameter_side(first)
+        second_side = _find_parameter_side(second)
+        if first_side is not None and first_side == second_side:
+            raise MappingProblem("both parameters of equal read the same source, so nothing is joined")
+        is_reversed_by_name = first_side is second_side is None and (first[0], second[0]) == ("str2", "str1")
+        if first_side == "o" or second_side == "s" or is_reversed_by_name:
             first, second = second, first
         child, parent = (
             self._emit_blank_node(**self._translate_template(parameter[1], is_iri=False))
@@ -318,6 +332,21 @@ class _YarrrmlTranslator:
         self.triples.append((subject, NamedNode(iri), value))
 
 
+def _mark_keys_valid(table: ConfigTable, names: tuple[str, ...]) -> None:
+    """Exempt keys from `reject_unknown_keys`, even if a problem with another key keeps them from being read."""
+    for name in names:
+        table.get(name)
+
+
+def _parse_subjects(table: ConfigTable) -> list[str]:
+    subjects = as_list(_get_aliased_value(table, _SUBJECT_KEY_ALIASES))
+    if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
+        raise MappingProblem(
+            "the mapping needs subjects that are strings, also for blank nodes; functions can't be called"
+        )
+    return subjects
+
+
 def _get_aliased_value(table: ConfigTable, names: tuple[str, ...]) -> Any:
     """Return the value of a key that has several spellings, and record a problem if more than one is used."""
     values = [value for name in names if (value := table.get(name)) is not None]
@@ -331,6 +360,16 @@ def _get_aliased_strings(table: ConfigTable, names: tuple[str, ...]) -> list[str
     if not all(isinstance(text, str) for text in values):
         raise MappingProblem(f"{names[0]} must be strings")
     return values
+
+
+def _find_parameter_side(parameter: list[Any]) -> str | None:
+    """Return `s` or `o` for the side that a parameter of `equal` reads, or None if it names no side or no field."""
+    _, value, *side = parameter
+    if not isinstance(value, str):
+        raise MappingProblem("the parameters of equal must be strings: functions can't be called")
+    if not side or not _FIELD_REFERENCE_PATTERN.search(value):
+        return None
+    return "o" if side[0] in _OBJECT_KEY_ALIASES else "s"
 
 
 def _looks_like_jsonpath_or_xpath(text: str) -> bool:

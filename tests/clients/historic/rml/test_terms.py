@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from support.mapping_files import CSV, JSON, rml
 
@@ -65,6 +67,8 @@ def parse_subject_map(directory, text: str) -> TermMap:
         ),
         ("rml:constant ex:o", TermMap(ConstantTerm("http://example.com/o"), TermType.IRI)),
         ("rml:constant 'o'", TermMap(ConstantTerm("o"), TermType.LITERAL)),
+        ("rml:constant 'urn:o'", TermMap(ConstantTerm("urn:o"), TermType.LITERAL)),
+        ("rml:constant 'urn:o' ; rml:termType rml:IRI", TermMap(ConstantTerm("urn:o"), TermType.IRI)),
         ("rml:constant 'o'@de", TermMap(ConstantTerm("o"), TermType.LITERAL, language=ConstantTerm("de"))),
         ("rml:constant 5", TermMap(ConstantTerm("5"), TermType.LITERAL, datatype=XSD + "integer")),
         (
@@ -112,6 +116,15 @@ def test_object_shortcut_equals_constant_object_map(tmp_path):
     assert parse_object_map(tmp_path, "rml:object 'o'@en") == parse_object_map(
         tmp_path, "rml:objectMap [ rml:constant 'o'@en ]"
     )
+
+
+def test_absolute_iri_may_have_quotes_wherever_an_iri_is_required(tmp_path):
+    text = f"""<#A> {CSV} ;
+        rml:subjectMap [ rml:constant <urn:s> ; rml:class <urn:C> ; rml:graphMap [ rml:constant <urn:g> ] ] ;
+        rml:predicateObjectMap [
+            rml:predicate <urn:p> ; rml:graph <urn:h> ;
+            rml:objectMap [ rml:reference 'v' ; rml:datatype <urn:t> ] ] ."""
+    assert rml(tmp_path, re.sub("<(urn:.)>", r"'\1'", text)) == rml(tmp_path, text)
 
 
 def test_subject_reference_is_an_iri_by_default(tmp_path):
@@ -172,6 +185,8 @@ def test_invalid_object_map_is_reported_with_its_cause(tmp_path, text, problem):
     [
         ("rml:reference 'v' ; rml:termType rml:Literal", "subject map: the term can't be a literal"),
         ("rml:constant 'x'", "not allowed there"),
+        ("rml:constant 'urn:x'@en", "not allowed there"),
+        ("rml:constant 'http://e/{v}'", "not allowed there"),
         ("rml:constant ex:s ; rml:termType rml:BlankNode", "term type is different"),
         ("rml:template '{v}' ; rml:datatype xsd:string", "datatype is not allowed here"),
     ],

@@ -127,3 +127,58 @@ mappings:
 def test_invalid_yarrrml_is_reported_with_its_key_path(tmp_path, text, message):
     with pytest.raises(MappingError, match=message):
         read_yarrrml(tmp_path, text)
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "sources: a.csv~csv, g: urn:g, po: [[a, urn:T]]",
+        "sources: a.csv~csv, s: {function: f}, po: [[a, urn:T]]",
+        "s: urn:s, g: urn:g, po: [[a, urn:T]]",
+        "sources: a.csv~csv, s: urn:s, g: {function: f}, po: [[a, urn:T]]",
+        "sources: a.csv~csv, s: urn:s, po: [{p: {function: f}, o: x, g: urn:g}]",
+        "sources: a.csv~csv, s: urn:s, po: [{p: a, o: {mapping: other}, g: urn:g}]",
+    ],
+)
+def test_one_mistake_does_not_make_other_keys_invalid(tmp_path, keys):
+    with pytest.raises(MappingError) as error:
+        read_yarrrml(tmp_path, f"mappings: {{m: {{{keys}}}}}")
+    assert len(str(error.value).splitlines()) == 1
+
+
+def read_join(folder, parameters):
+    condition = f"{{function: equal, parameters: [{parameters}]}}"
+    pair = f"{{p: a, o: {{mapping: m, condition: {condition}}}}}"
+    (rule,) = read_yarrrml(folder, f"mappings: {{m: {{sources: a.csv~csv, s: urn:s, po: [{pair}]}}}}").rules
+    return rule.join.child_parent_key_pairs
+
+
+@pytest.mark.parametrize(
+    ("parameters", "expected"),
+    [
+        ("[str2, $(b)], [str1, $(a)]", "[str1, $(a)], [str2, $(b)]"),
+        ("[str1, $(a), s], [str2, x, s]", "[str1, $(a)], [str2, x]"),
+        ("[str1, $(b), o], [str2, x, o]", "[str1, x], [str2, $(b)]"),
+        ("[str1, x, o], [str2, $(b), o]", "[str1, x], [str2, $(b)]"),
+    ],
+)
+def test_each_field_of_a_join_is_read_from_its_own_side(tmp_path, parameters, expected):
+    assert read_join(tmp_path, parameters) == read_join(tmp_path, expected)
+
+
+def test_join_of_two_fields_of_one_side_is_refused(tmp_path):
+    with pytest.raises(MappingError, match="same source"):
+        read_join(tmp_path, "[str1, $(a), s], [str2, $(b), s]")
+
+
+def test_escaped_tab_and_redundant_datatype_are_accepted(tmp_path):
+    text = r"""
+mappings:
+  m:
+    sources: [{access: a.tsv, referenceFormulation: csv, delimiter: '\t'}]
+    s: urn:s
+    po: [{p: urn:p, o: {value: $(v), language: en, datatype: rdf:langString}}]
+"""
+    mapping = read_yarrrml(tmp_path, text)
+    assert mapping.sources[0].delimiter == "\t"
+    assert map_rows([{"v": "x"}], mapping)[0] == {'<urn:s> <urn:p> "x"@en .'}

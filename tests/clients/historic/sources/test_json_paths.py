@@ -24,6 +24,9 @@ from triplewire.clients.historic.references import parse_json_path
         ("$.a[0].b", ("a", 0, "b")),
         ("$.a[*]", ("a", None)),
         ("$[*]", (None,)),
+        ("$.[*]", (None,)),
+        ("$.a.[0].['b']", ("a", 0, "b")),
+        ("_id.$oid", ("_id", "$oid")),
         ("$.a.*", ("a", None)),
         ("$.größe", ("größe",)),
         ("$.a-b_c", ("a-b_c",)),
@@ -35,7 +38,7 @@ def test_json_path_is_parsed_into_names_indexes_and_wildcards(text, expected):
 
 
 @pytest.mark.parametrize(
-    "text", ["$.students[*]]", "$..a", "$.a[?(@.b)]", "$.a[1:2]", "$.", "a..b", "", "$a", "$['a", "$[01]"]
+    "text", ["$.students[*]]", "$..a", "$..[*]", "$.a[?(@.b)]", "$.a[1:2]", "$.", "a..b", "", "$a", "$['a", "$[01]"]
 )
 def test_filters_slices_descendants_and_malformed_paths_are_rejected(text):
     with pytest.raises(MappingProblem, match="supported JSONPath"):
