@@ -23,6 +23,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Store
 
 from .errors import Forbidden, InvalidSetting
 from .rights import DEFAULT_GRAPH, Rights
+from .values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
 
@@ -103,7 +104,7 @@ class GraphSelection:
     """The source graphs that a setting lists. The broker's own names and blank nodes are never among them.
 
     Args:
-        entries: IRIs, prefixes of IRIs that end in `*`, "default" for the default graph, and "*" for all graphs.
+        entries: Full IRIs, starts of IRIs that end in `*`, "default" for the default graph, and "*" for all graphs.
         setting: The name of the setting, for errors.
 
     Raises:
@@ -132,12 +133,12 @@ def _check_entry(entry: str, setting: str) -> None:
         raise InvalidSetting(setting, f"{entry!r:.200} is under {_NAMESPACE}, which is the broker's own; remove it")
     if "*" in iri:
         raise InvalidSetting(setting, f"{entry!r:.200} has a * that is not at its end; only prefixes can be matched")
-    try:
-        NamedNode(iri)
-    except ValueError:
+    if not is_absolute_iri(iri):
         raise InvalidSetting(
-            setting, f'{entry!r:.200} is neither an absolute IRI nor a prefix such as "http://example.org/site/*"'
-        ) from None
+            setting,
+            f"{entry!r:.200} is neither an absolute IRI, nor a name with a declared prefix, nor the start of one "
+            'such as "http://example.org/site/*"',
+        )
 
 
 SourceSelections: TypeAlias = Mapping[DerivedKind, GraphSelection]

@@ -6,11 +6,11 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
 from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
-from triplewire.broker.errors import InvalidSetting, MalformedRequest
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
-from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.broker.values.durations import parse_duration_ns
+from triplewire.broker.values.graph_names import has_undeclared_prefix, parse_graph_iri
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
@@ -96,17 +96,14 @@ class ExpiryRule:
 
 
 def _parse_iri(setting: str, text: str, prologue: Prologue) -> NamedNode:
-    """Read an IRI in full, or with a prefix from `sparql.prefixes`."""
-    prefix, colon, rest = text.partition(":")
-    if colon and not rest.startswith("//"):
-        if (expanded := prologue.expand_prefixed_name(text)) is not None:
-            text = expanded[1:-1]
-        elif prefix not in {"urn", "tag"} and ":" not in rest:
-            example = f' as {prefix} = "{WELL_KNOWN_PREFIXES[prefix]}"' if prefix in WELL_KNOWN_PREFIXES else ""
-            raise InvalidSetting(
-                setting, f"write {text!r:.200} in full, or declare its prefix in [sparql.prefixes]{example}"
-            )
+    """Read an IRI in full, in angle brackets, or with a prefix from `sparql.prefixes`."""
+    if has_undeclared_prefix(text, prologue.prefixes):
+        prefix = text.partition(":")[0]
+        example = f' as {prefix} = "{WELL_KNOWN_PREFIXES[prefix]}"' if prefix in WELL_KNOWN_PREFIXES else ""
+        raise InvalidSetting(
+            setting, f"write {text!r:.200} in full, or declare its prefix in [sparql.prefixes]{example}"
+        )
     try:
-        return parse_absolute_iri(text)
-    except MalformedRequest as error:
-        raise InvalidSetting(setting, f"{error}; write it in full, without angle brackets") from error
+        return NamedNode(parse_graph_iri(text, prologue.prefixes))
+    except ValueError as error:
+        raise InvalidSetting(setting, str(error)) from error

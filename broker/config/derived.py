@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from triplewire.broker.derived_graphs import DerivedKind, GraphSelection, SourceSelections
 
+from .graph_settings import expand_selection
 from .sections import Config
 
 
 def select_source_graphs(config: Config) -> SourceSelections:
     """Return the listed source graphs for each kind of derived graph. Raise `InvalidSetting` for an invalid list."""
     selections = {}
+    prefixes = config.sparql.prefixes
     if config.inference.rules or config.inference.graphs:  # a follower needs no rules
-        selections[DerivedKind.INFERRED] = GraphSelection(["default", *config.inference.graphs], "inference.graphs")
+        entries = expand_selection(["default", *config.inference.graphs], prefixes)
+        selections[DerivedKind.INFERRED] = GraphSelection(entries, "inference.graphs")
     if config.validation.shapes:
-        selections[DerivedKind.REPORT] = GraphSelection(config.validation.graphs, "validation.graphs")
+        entries = expand_selection(config.validation.graphs, prefixes)
+        selections[DerivedKind.REPORT] = GraphSelection(entries, "validation.graphs")
     return selections

@@ -10,9 +10,14 @@ from triplewire.broker.errors import ConfigError, InvalidSettings
 
 
 class ProblemCollector:
-    """The errors of several independent checks."""
+    """The errors of several independent checks.
+
+    Attributes:
+        warnings: What looks wrong, but is no reason to refuse the settings.
+    """
 
     def __init__(self) -> None:
+        self.warnings: list[str] = []
         self._errors: dict[str, ConfigError] = {}  # by message, because two checks can find the same problem
 
     def add(self, error: ConfigError) -> None:

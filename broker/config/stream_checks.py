@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from triplewire.broker.errors import ConfigError
 
 from .connectors import OutputConfig
+from .graph_settings import expand_stream_graphs
 from .problems import ProblemCollector
 from .schema import check_setting_constraints
 from .sections import Config, StreamConfig
@@ -47,7 +48,7 @@ def check_streams(config: Config) -> None:
     problems = ProblemCollector()
     for name, stream in config.streams.items():
         with problems.collect():
-            check_stream(name, stream)
+            check_stream(name, expand_stream_graphs(stream, config.sparql.prefixes))
             check_stream_dependencies(name, stream, config, active_names)
         if stream.overlay and stream.store_graph and config.store.data and not stream.keep:
             # The store outlives the process, but the stream would forget which events of other relays it has
@@ -73,7 +74,7 @@ def check_stream_dependencies(name: str, stream: StreamConfig, config: Config, o
 
 
 def check_stream(name: str, stream: StreamConfig) -> None:
-    """Raise `ConfigError` if the settings of a single stream are invalid or inconsistent."""
+    """Raise `ConfigError` if the settings of a single stream, after `expand_stream_graphs`, are invalid."""
     path = f"streams.{name}"
     if not is_stream_name(name):
         raise ConfigError(
@@ -88,7 +89,9 @@ def check_stream(name: str, stream: StreamConfig) -> None:
     if stream.window_s > stream.max_window_s:
         raise ConfigError(f"{path}.window_s must not be more than {path}.max_window_s")
     if stream.store_graph and not _ABSOLUTE_IRI.match(stream.store_graph):
-        raise ConfigError(f"{path}.store_graph must be an absolute IRI, not {stream.store_graph!r}")
+        raise ConfigError(
+            f"{path}.store_graph must be an absolute IRI or have a declared prefix, not {stream.store_graph!r}"
+        )
 
 
 def check_subscription_query_settings(path: str, config: StreamConfig | OutputConfig) -> None:

@@ -22,6 +22,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
@@ -83,7 +84,8 @@ class RuleReasoner:
         # The generalized triples that the same delta deletes and inserts, if any.
         self._unwritten_generalized: tuple[set[Quad], set[Quad]] | None = None
         storage = dataset.persistent_storage
-        self._stamp = InferenceStamp(storage, rules, config.inference.graphs) if storage is not None and rules else None
+        graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
+        self._stamp = InferenceStamp(storage, rules, graphs) if storage is not None and rules else None
         dataset.add_change_listener(self._record_write)
 
     def resume_from_stamp(self) -> bool:

@@ -68,6 +68,7 @@ from triplewire.broker.store.protocol import (
 )
 from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePrediction, ChangePredictor
 from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.broker.values.graph_names import expand_graph_name
 
 from .background import EndpointWriter, RetryingEndpointView
 from .connection import EndpointConnection
@@ -107,6 +108,7 @@ class EndpointStore:
         self, config: StoreConfig, sparql_config: SparqlConfig, limits: LimitsConfig, max_wait_s: float | None = None
     ) -> None:
         self._config = config
+        self._default_graph = expand_graph_name(config.endpoint_default_graph, sparql_config.prefixes)
         self._limits = limits
         self._max_wait_s = max_wait_s
         self.store_lock = FairLock()
@@ -436,7 +438,7 @@ class EndpointStore:
         return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
     def _default_dataset_parameters(self, text: str) -> list[tuple[str, str]]:
-        graph = self._config.endpoint_default_graph
+        graph = self._default_graph
         return build_default_dataset_parameters(self._prologue + text, graph) if graph else []
 
 

@@ -11,6 +11,9 @@ That group also lists the named updates that the person may run.
 
 Callers without a login get `[anonymous]`, if the file has that section. It grants no streams and no administration, and
 adds nothing to the permissions of any client.
+
+A graph's name with a declared prefix grants both its meanings (see `values/graph_names.py`). Each such entry gets a
+warning, because declaring a prefix in another file then widens a right.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import (
@@ -34,6 +38,13 @@ from triplewire.broker.rights import (
     parse_graph_name,
 )
 from triplewire.broker.text_files import parse_toml
+from triplewire.broker.values.graph_names import (
+    describe_undeclared_prefix,
+    expand_graph_name,
+    find_literal_meaning,
+    has_undeclared_prefix,
+)
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from .provider_kind import ProviderKind
 from .roles import Role
@@ -66,6 +77,7 @@ class _PermissionTable:
     permissions_by_group: Mapping[str, ScopesAndRights] = field(default_factory=dict)
     entries_by_client_id: Mapping[str, _ClientPermissionEntry] = field(default_factory=dict)
     anonymous_permissions: ScopesAndRights | None = None
+    warnings: tuple[str, ...] = ()
     merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
     def extend_rights(self, source_graphs: SourceSelections) -> _PermissionTable:
@@ -82,6 +94,7 @@ class _PermissionTable:
                 for name, entry in self.entries_by_client_id.items()
             },
             None if self.anonymous_permissions is None else extend(self.anonymous_permissions),
+            self.warnings,
         )
 
 
@@ -93,11 +106,12 @@ class Permissions:
         path: Path | None = None,
         source_graphs: SourceSelections | None = None,
         provider_kind: ProviderKind = ProviderKind.EXTERNAL,
+        prefixes: Mapping[str, str] = STANDARD_PREFIXES,
     ) -> None:
         """Load the permissions file, or use the built-in default if `path` is None.
 
         The right to read one of the `source_graphs` extends to the graphs that the broker derives from it.
-        `provider_kind` decides to which issuer's client a section applies.
+        `provider_kind` decides to which issuer's client a section applies. The names of graphs can use `prefixes`.
 
         Raises:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
@@ -105,7 +119,13 @@ class Permissions:
         self.provider_kind = provider_kind
         self._path = path
         self._source_graphs = source_graphs or {}
-        self._parsed_permissions = _PermissionTable() if path is None else _load_file(path, self._source_graphs)
+        self._prefixes = prefixes
+        self._parsed_permissions = _PermissionTable() if path is None else self._load_file(path)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings about entries that may grant other graphs than their author meant."""
+        return self._parsed_permissions.warnings
 
     @property
     def has_file(self) -> bool:
@@ -121,17 +141,25 @@ class Permissions:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
             return True
+        earlier_warnings = self.warnings
         try:
-            self._parsed_permissions = _load_file(self._path, self._source_graphs)
+            self._parsed_permissions = self._load_file(self._path)
         except ConfigError as error:
             _log.error("cannot reload the permissions; the previous ones stay in force: %s", error)
             return False
+        for warning in self.warnings:
+            if warning not in earlier_warnings:  # the rights are in force even if the other settings are refused
+                _log.warning("%s", warning)
         _log.info(
             "loaded the permissions of %d clients from %s",
             len(self._parsed_permissions.entries_by_client_id),
             self._path,
         )
         return True
+
+    def set_prefixes(self, prefixes: Mapping[str, str]) -> None:
+        """Replace the prefixes with which the next `reload` reads the names of graphs."""
+        self._prefixes = prefixes
 
     def set_source_graphs(self, source_graphs: SourceSelections) -> None:
         """Replace the graphs for which the right to read extends to their derived graphs."""
@@ -205,6 +233,18 @@ class Permissions:
                 ", ".join(streams),
             )
 
+    def _load_file(self, path: Path) -> _PermissionTable:
+        try:
+            document = parse_toml(path.read_bytes())
+        except (OSError, ValueError) as error:
+            raise ConfigError(f"{path}: {error}") from error
+        graphs = _GraphListParser(self._prefixes)
+        try:
+            table = _parse_permissions_document(document, graphs).extend_rights(self._source_graphs)
+        except ConfigError as error:
+            raise ConfigError(f"{path}: {error}") from error
+        return replace(table, warnings=tuple(f"{path}: {text}" for text in graphs.warning_by_name.values()))
+
     def _find_entry(self, client_id: str, *, is_provider_token: bool) -> _ClientPermissionEntry | None:
         entry = self._parsed_permissions.entries_by_client_id.get(client_id)
         if entry is not None and self.provider_kind.applies_section(
@@ -221,30 +261,51 @@ def _merge_permissions(parts: list[ScopesAndRights]) -> ScopesAndRights:
     return scopes, rights
 
 
-def _load_file(path: Path, source_graphs: SourceSelections) -> _PermissionTable:
-    try:
-        document = parse_toml(path.read_bytes())
-    except (OSError, ValueError) as error:
-        raise ConfigError(f"{path}: {error}") from error
-    try:
-        return _parse_permissions_document(document).extend_rights(source_graphs)
-    except ConfigError as error:
-        raise ConfigError(f"{path}: {error}") from error
+class _GraphListParser:
+    """A parser of the lists of graphs in one file, which collects a warning for each name that is not plain."""
+
+    def __init__(self, prefixes: Mapping[str, str]) -> None:
+        self._prefixes = prefixes
+        self.warning_by_name: dict[str, str] = {}
+
+    def parse(self, table: dict[str, Any], key: str, path: str) -> GraphSet:
+        names = _parse_string_list(table, key, path)
+        if "*" in names:
+            if len(names) > 1:
+                raise ConfigError(f'{path}.{key}: "*" means all graphs, and must be the only entry')
+            return None
+        for name in names:
+            if warning := self._describe_doubt(name):
+                self.warning_by_name.setdefault(name, f"{path}.{key}: {warning}")
+        try:
+            return frozenset(map(parse_graph_name, expand_selection(names, self._prefixes)))
+        except ValueError as error:
+            raise ConfigError(f"{path}.{key}: {error}") from error
+
+    def _describe_doubt(self, name: str) -> str:
+        if has_undeclared_prefix(name, self._prefixes):
+            return describe_undeclared_prefix(name)
+        if find_literal_meaning(name, self._prefixes) is None:
+            return ""
+        iri = expand_graph_name(name, self._prefixes)
+        return f'{name} grants both <{iri}> and <{name}>; write "{iri}" or "<{name}>" to grant only one'
 
 
-def _parse_permissions_document(document: dict[str, Any]) -> _PermissionTable:
+def _parse_permissions_document(document: dict[str, Any], graphs: _GraphListParser) -> _PermissionTable:
     _reject_unknown_toml_keys(document, "", ("default", "groups", "clients", "anonymous"))
     groups = {
-        name: _parse_permissions(table, f"groups.{name}", _PERMISSION_TOML_KEYS)
+        name: _parse_permissions(table, f"groups.{name}", _PERMISSION_TOML_KEYS, graphs)
         for name, table in _get_toml_subtables(document, "groups")
     }
-    clients = {name: _parse_client(table, name, groups) for name, table in _get_toml_subtables(document, "clients")}
-    default = _parse_permissions(document.get("default", {}), "default", _PERMISSION_TOML_KEYS)
-    return _PermissionTable(default, groups, clients, _parse_anonymous(document.get("anonymous", {})))
+    clients = {
+        name: _parse_client(table, name, groups, graphs) for name, table in _get_toml_subtables(document, "clients")
+    }
+    default = _parse_permissions(document.get("default", {}), "default", _PERMISSION_TOML_KEYS, graphs)
+    return _PermissionTable(default, groups, clients, _parse_anonymous(document.get("anonymous", {}), graphs))
 
 
-def _parse_anonymous(table: Any) -> ScopesAndRights | None:
-    scopes, rights = _parse_permissions(table, "anonymous", _ANONYMOUS_TOML_KEYS)
+def _parse_anonymous(table: Any, graphs: _GraphListParser) -> ScopesAndRights | None:
+    scopes, rights = _parse_permissions(table, "anonymous", _ANONYMOUS_TOML_KEYS, graphs)
     for scope in _SCOPES_WITH_LOGIN_ONLY:
         if scope in scopes:
             raise ConfigError(f"anonymous.scopes: callers without a login cannot have the scope {scope.value}")
@@ -262,9 +323,11 @@ def _get_toml_subtables(document: dict[str, Any], section: str) -> Iterable[tupl
     return tables.items()
 
 
-def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientPermissionEntry:
+def _parse_client(
+    table: Any, name: str, groups: Mapping[str, ScopesAndRights], graphs: _GraphListParser
+) -> _ClientPermissionEntry:
     path = f"clients.{name}"
-    own_permissions = _parse_permissions(table, path, (*_PERMISSION_TOML_KEYS, "groups", "provider"))
+    own_permissions = _parse_permissions(table, path, (*_PERMISSION_TOML_KEYS, "groups", "provider"), graphs)
     client_groups = _parse_string_list(table, "groups", path)
     for group in client_groups:
         if group not in groups:
@@ -275,7 +338,7 @@ def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) 
     return _ClientPermissionEntry(own_permissions, frozenset(client_groups), provider)
 
 
-def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAndRights:
+def _parse_permissions(table: Any, path: str, keys: Collection[str], graphs: _GraphListParser) -> ScopesAndRights:
     if not isinstance(table, dict):
         raise ConfigError(f"{path} must be a table: [{path}]")
     _reject_unknown_toml_keys(table, path, keys)
@@ -284,9 +347,9 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
         if scope not in _SCOPES_BY_NAME:
             raise ConfigError(f"{path}.scopes: {scope!r} is not a scope; expected one of {', '.join(_SCOPES_BY_NAME)}")
     rights = Rights(
-        _parse_permitted_graphs(table, "read", path),
-        _parse_permitted_graphs(table, "append", path),
-        _parse_permitted_graphs(table, "write", path),
+        graphs.parse(table, "read", path),
+        graphs.parse(table, "append", path),
+        graphs.parse(table, "write", path),
         _parse_permitted_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
         _parse_permitted_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
         _parse_permitted_streams(table, "follow", path, has_scope=False),
@@ -307,18 +370,6 @@ def _parse_string_list(table: dict[str, Any], key: str, path: str) -> list[str]:
     if not isinstance(value, list) or not all(isinstance(part, str) for part in value):
         raise ConfigError(f"{path}.{key} must be a list of strings, not {value!r}")
     return value
-
-
-def _parse_permitted_graphs(table: dict[str, Any], key: str, path: str) -> GraphSet:
-    names = _parse_string_list(table, key, path)
-    if "*" in names:
-        if len(names) > 1:
-            raise ConfigError(f'{path}.{key}: "*" means all graphs, and must be the only entry')
-        return None
-    try:
-        return frozenset(map(parse_graph_name, names))
-    except ValueError as error:
-        raise ConfigError(f"{path}.{key}: {error}") from error
 
 
 def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:

@@ -32,6 +32,7 @@ from .banner import format_startup_banner
 from .clock_keeping import resume_clock
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .settings.checking import CheckedSettings, check_settings
+from .settings.literal_graphs import LiteralGraphWatcher
 from .settings.source import SettingsSource
 from .stores import open_store_without_derivers
 from .wiring import Broker, open_access_control
@@ -132,6 +133,9 @@ async def serve_broker(
                     supervisor, store, config.journal.fsync_s, broker.status.health_monitor.poll_component_failures
                 ),
                 broker.running_order.running(),
+                supervisor.running(
+                    "checking graph names", LiteralGraphWatcher(broker.applier, broker.engine.scheduler).run
+                ),
                 _check_files_periodically(supervisor, file_guard),  # late, so that its last check finds all files open
                 contextlib.nullcontext() if reloader is None else reloader.running(),
             ):

@@ -193,7 +193,7 @@ async def serve_relay(config: Config) -> AsyncIterator[RunningRelayServer]:
         EngineError: A worker process exited during its start.
     """
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
-    access_control = create_tracker_security(config.security)
+    access_control = create_tracker_security(config.security, config.sparql.prefixes)
     credentials = ReloadableCredentials(tls, access_control.reload_permissions)
     relay = RelayServer(config, tls, access_control.token_authority, credentials)
     async with relay.serve() as addresses:

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import time
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.telemetry.health import HealthMonitor
+from triplewire.broker.values.graph_names import (
+    describe_undeclared_prefix,
+    expand_graph_name,
+    find_literal_meaning,
+    has_undeclared_prefix,
+)
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 from triplewire.gates.relay.tracker.access import TrackerAccessControl, create_tracker_security
@@ -22,6 +30,8 @@ from triplewire.gates.tls import ServerCertificate
 from . import programs
 from .access.credentials import ReloadableCredentials
 from .ports import open_tracker_port
+
+log = logging.getLogger("triplewire.broker.app")
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +52,9 @@ async def serve_tracker(
         ConfigError: The key, the certificate, the registry's URL or a security setting is invalid.
         OSError: The port cannot be opened.
     """
-    settings = config.tracker
+    settings = _expand_registry_graph(config)
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
-    access_control = create_tracker_security(config.security)
+    access_control = create_tracker_security(config.security, config.sparql.prefixes)
     registry = StreamRegistry(settings, config.paths)
     access = TrackerAccessControl(access_control.token_authority, registry)
     key = TrackerSigningKey.load_or_create(Path(settings.data) if settings.data else None)
@@ -98,3 +108,16 @@ def run(config: Config) -> None:
     """
     programs.configure_server_process(config.log)
     programs.run(serve_tracker(config), lambda tracker: format_startup_banner(config, tracker.url))
+
+
+def _expand_registry_graph(config: Config) -> TrackerConfig:
+    """Return the tracker's settings with an IRI in `registry_graph`. A tracker cannot see which graphs exist."""
+    name = config.tracker.registry_graph
+    iri = expand_graph_name(name, config.sparql.prefixes)
+    if find_literal_meaning(name, config.sparql.prefixes):
+        log.warning(
+            'tracker.registry_graph: %s means <%s>; write "<%s>" if the graph is really called that', name, iri, name
+        )
+    elif has_undeclared_prefix(name, config.sparql.prefixes):
+        log.warning("tracker.registry_graph: %s", describe_undeclared_prefix(name))
+    return replace(config.tracker, registry_graph=iri)

@@ -83,6 +83,7 @@ class Broker:
             origin_policy=self.origin_policy,
             deletion_clock=store.dataset.deletion_clock if isinstance(store, EmbeddedStore) else None,
             supervisor=self.supervisor,
+            get_prefixes=lambda: store.sparql_config.prefixes,
         )
         context = PartContext(config, engine, self.replication, access_control, self.supervisor, self.gate_wrappers)
         can_reload = source is not None and source.find_unrepeatable_file() is None

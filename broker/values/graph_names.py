@@ -34,15 +34,21 @@ def has_undeclared_prefix(name: str, prefixes: Mapping[str, str]) -> bool:
     return prefix is not None and prefix not in prefixes and prefix != "tag" and name.count(":") == 1
 
 
+def describe_undeclared_prefix(name: str) -> str:
+    """Return the warning about a name in the settings for which `has_undeclared_prefix` is true."""
+    return f'{name} is taken as an IRI; declare its prefix in [sparql.prefixes], or write "<{name}>" if that is meant'
+
+
 def expand_graph_name(name: str, prefixes: Mapping[str, str]) -> str:
-    """Expand a declared prefix, or remove angle brackets. Any other text is returned unchanged, even an invalid one."""
-    if name.startswith("<") and name.endswith(">"):
-        return name[1:-1]
+    """Expand a declared prefix, or remove angle brackets. Return the name unchanged if that gives no absolute IRI."""
+    iri = name
     prefix = find_prefix(name)
-    if prefix is None or prefix not in prefixes:
-        return name
-    local_name = name[len(prefix) + 1 :]
-    return prefixes[prefix] + local_name.replace("\\", "")  # SPARQL 1.1, 19.8: PN_LOCAL_ESC
+    if prefix is not None and prefix in prefixes:
+        local_name = name[len(prefix) + 1 :]
+        iri = prefixes[prefix] + local_name.replace("\\", "")  # SPARQL 1.1, 19.8: PN_LOCAL_ESC
+    elif name.startswith("<") and name.endswith(">"):
+        iri = name[1:-1]
+    return iri if is_absolute_iri(iri) else name
 
 
 def find_literal_meaning(name: str, prefixes: Mapping[str, str]) -> str | None:

@@ -15,6 +15,7 @@ from triplewire.clients.application import CommonClientOptions, JsapRequestBuild
 from triplewire.clients.protocol.addresses import EndpointUrls
 
 from .common import CredentialAndTlsOptions, apply_click_options, read_sparql, sparql_arguments
+from .graph_options import GraphResolver
 
 C = TypeVar("C", bound="Callable[..., object]")
 
@@ -36,6 +37,10 @@ class SparqlText:
     def build_subscription(self, url: str) -> OperationWithEndpoint[Query]:
         """Return the query and the URL to subscribe at."""
         return OperationWithEndpoint(Query(self.text), url)
+
+    def locate_queries(self, url: str) -> str:
+        """Return the endpoint at which the same broker answers other queries."""
+        return EndpointUrls.from_url(url).query
 
     def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
         """Return the client's settings and token source. Tokens come from the broker at the HTTP `url`."""
@@ -72,6 +77,10 @@ class ProfileEntry:
         """Return the query and the URL to subscribe at."""
         request = self.builder.build_subscription(self.name, self.values)
         return replace(request, url=url) if self.is_url_given else request
+
+    def locate_queries(self, url: str) -> str:
+        """Return the endpoint at which the same broker answers other queries."""
+        return EndpointUrls.from_url(url).query if self.is_url_given else self.builder.build_query("ASK {}", {}).url
 
     def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
         """Return the client's settings and token source. The command line takes precedence over the profile."""
@@ -161,11 +170,15 @@ def operation_options(kind: str) -> Callable[[C], C]:
     return decorate
 
 
-def override_query_dataset(query: Query, default_graphs: tuple[str, ...], named_graphs: tuple[str, ...]) -> Query:
+def override_query_dataset(
+    query: Query, default_graphs: tuple[str, ...], named_graphs: tuple[str, ...], resolver: GraphResolver
+) -> Query:
     """Replace the query's dataset with that of `--default-graph` and `--named-graph`, if either was given."""
     if not default_graphs and not named_graphs:
         return query
-    return replace(query, default_graphs=default_graphs, named_graphs=named_graphs)
+    return replace(
+        query, default_graphs=resolver.resolve_all(default_graphs), named_graphs=resolver.resolve_all(named_graphs)
+    )
 
 
 def _parse_bindings(_: click.Context, __: click.Parameter, arguments: tuple[str, ...]) -> dict[str, str]:

@@ -30,6 +30,7 @@ from .common import (
     read_sparql,
     sparql_arguments,
 )
+from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .operations import BrokerUpdate, ProfileEntry, SparqlText, operation_options, override_query_dataset
 
@@ -75,8 +76,8 @@ def query(  # noqa: PLR0917 - one for each option
     --format chooses another format.
     """
     request = source.build_query(url)
-    operation = override_query_dataset(request.operation, default_graphs, named_graphs)
     with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
+        operation = override_query_dataset(request.operation, default_graphs, named_graphs, GraphResolver(client))
         if format_ is None and is_terminal():
             results = client.query(operation, request.http_method, endpoint=request.url)
             _print_results(results, TermFormatter.from_query(operation.sparql))
@@ -149,16 +150,19 @@ def update(
     """
     request = source.build_update(url)
     operation = request.operation
+    options = source.resolve_client_options(url, access)
     if using or using_named:
-        if operation.call is not None:
+        if isinstance(source, BrokerUpdate) or operation.call is not None:
             raise click.UsageError("a named update has its own graphs, so --run excludes --using-graph")
+        with SparqlClient(source.locate_queries(url), **options) as client:
+            resolver = GraphResolver(client)
+            using, using_named = resolver.resolve_all(using), resolver.resolve_all(using_named)
         operation = replace(operation, using_graphs=using, using_named_graphs=using_named)
     http_request = build_update_request(request.url, operation, request.http_method)
     # If --url is itself the endpoint, it may belong to another SPARQL server, which does not know `quads`.
     shows_counts = is_terminal() and request.url != url
     if shows_counts:
         http_request = replace(http_request, query_params=(*http_request.query_params, ("quads", "count")))
-    options = source.resolve_client_options(url, access)
     with closing(HttpDriver(options["settings"])) as driver:
         reply = driver.run_flow(HttpRequestFlows(**options).request_or_raise(http_request, "application/json"))
     if shows_counts:

@@ -25,8 +25,9 @@ from triplewire.clients.callbacks import (
 )
 from triplewire.clients.prefixes import TermFormatter
 from triplewire.clients.protocol.addresses import to_websocket_url
+from triplewire.clients.sparql import SparqlClient
 
-from .broker_lists import SeveralUrls, split_urls
+from .broker_lists import SeveralUrls, find_responding_broker, split_urls
 from .common import (
     CredentialAndTlsOptions,
     broker_options,
@@ -35,6 +36,7 @@ from .common import (
     report_disconnect,
     run_until_signal,
 )
+from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
 
@@ -167,10 +169,16 @@ def subscribe(
     Ctrl-C or SIGTERM unsubscribes and exits with 0.
     """
     request = source.build_subscription(url)
-    query = override_query_dataset(request.operation, default_graphs, named_graphs)
+    http_urls = [_to_http_url(each) for each in split_urls(url)]
+    options = source.resolve_client_options(",".join(http_urls), access)
+    query = request.operation
+    if default_graphs or named_graphs:
+        http_url = http_urls[0] if len(http_urls) == 1 else find_responding_broker(http_urls, options["settings"])
+        with SparqlClient(source.locate_queries(http_url), **options) as client:
+            query = override_query_dataset(query, default_graphs, named_graphs, GraphResolver(client))
     subscriber = AsyncSubscriber(
         request.url,
-        **source.resolve_client_options(",".join(map(_to_http_url, split_urls(url))), access),
+        **options,
         on_disconnect=report_disconnect,
         on_reconnect=_report_reconnect,
     )

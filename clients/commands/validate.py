@@ -38,6 +38,7 @@ from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions, broker_options
+from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .load import choose_rdf_format, load_into_directory
 from .output import discard_output
@@ -109,8 +110,9 @@ def validate(
     """
     if bool(files) != bool(shapes):
         raise click.UsageError("give both FILES and --shapes, or neither to print the report of a running broker")
-    sources = [_parse_source(graph) for graph in graphs]
     if files:
+        graphs = GraphResolver(None).resolve_all(graphs)
+        sources = [_parse_source(graph) for graph in graphs]
         settings = {
             "shapes": list(map(str, shapes)),
             "graphs": list(graphs or ["*"]),
@@ -121,6 +123,7 @@ def validate(
     else:
         authorization = access.create_token_source(url)
         with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
+            sources = [_parse_source(graph) for graph in GraphResolver(client).resolve_all(graphs)]
             triples = _read_current_reports(client, sources, wait_s)
             graph_names = [] if sources else [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]
     nodes = _index_triples(triples)

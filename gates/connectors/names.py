@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
+from triplewire.broker.config.graph_settings import expand_output_graphs
 
 CONNECTORS_URL_PATH = "/connectors"
 SECTIONS = ("outputs", "inputs")
@@ -22,8 +23,10 @@ class ConnectorName(NamedTuple):
 
 
 def list_configured_connectors(config: Config) -> dict[ConnectorName, OutputConfig | InputConfig]:
-    """Return the settings of the outputs and inputs that are meant to run."""
+    """Return the settings of the outputs and inputs that are meant to run, with IRIs in place of graph names."""
     connectors: dict[ConnectorName, OutputConfig | InputConfig] = {}
-    connectors |= {ConnectorName("outputs", name): output for name, output in config.outputs.items() if output.kind}
+    for name, output in config.outputs.items():
+        if output.kind:
+            connectors[ConnectorName("outputs", name)] = expand_output_graphs(output, config.sparql.prefixes)
     connectors |= {ConnectorName("inputs", name): input_ for name, input_ in config.inputs.items() if input_.kind}
     return connectors

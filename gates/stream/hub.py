@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config, StreamConfig
+from triplewire.broker.config.graph_settings import expand_stream_graphs
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
@@ -88,8 +89,13 @@ class StreamHub:
         deletion_clock: DeletionClock | None = None,
         *,
         supervisor: Supervisor | None = None,
+        get_prefixes: Callable[[], Mapping[str, str]] | None = None,
     ) -> None:
-        """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs."""
+        """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs.
+
+        `get_prefixes` returns the prefixes that are in force, to which a reload can add.
+        """
+        self._get_prefixes = get_prefixes or (lambda: config.sparql.prefixes)
         self._supervisor = supervisor or Supervisor()
         self._list_query_graphs = list_query_graphs
         self._deletion_clock = deletion_clock or DeletionClock(config.store.confirmed_date)
@@ -116,7 +122,7 @@ class StreamHub:
         while remaining:  # Terminates because validation rejects cycles.
             for name, stream in tuple(remaining.items()):
                 if all(other in self._streams_by_name for other in stream.of):
-                    self._create_stream(name, stream)
+                    self._create_stream(name, expand_stream_graphs(stream, self._get_prefixes()))
                     del remaining[name]
         # Only now, when the readers protect the events that they have not processed before the restart.
         for managed in self._streams_by_name.values():
@@ -137,6 +143,7 @@ class StreamHub:
             raise ShuttingDown("the broker is shutting down")
         if name in self._streams_by_name:
             raise RequestError(f"there is a stream {name:.100} already", code="stream_exists")
+        config = expand_stream_graphs(config, self._get_prefixes())
         try:
             self._validate_stream_added_at_runtime(name, config)
             self._create_stream(name, config)

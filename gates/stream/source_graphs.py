@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from triplewire.broker.config import Config, StreamConfig
+from triplewire.broker.config.graph_settings import expand_stream_graphs
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import Query
 from triplewire.broker.rights import NO_GRAPHS, GraphSet, unite_names
@@ -55,7 +56,8 @@ def find_configured_source_graphs(config: Config, list_query_graphs: QueryGraphL
 
     @cache
     def find(name: str) -> GraphSet:
-        return find_source_graphs(name, config.streams[name], list_query_graphs, find)
+        stream = expand_stream_graphs(config.streams[name], config.sparql.prefixes)
+        return find_source_graphs(name, stream, list_query_graphs, find)
 
     return {name: find(name) for name, stream in config.streams.items() if stream.kind != "none"}
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -29,6 +29,7 @@ class AccessControl:
         unauthenticated_paths: The paths that need no token.
         reload_permissions: Reloads the permissions file, and returns whether that succeeded.
         set_source_graphs: Names the graphs whose derived graphs their readers may read too.
+        set_prefixes: Replaces the prefixes with which `reload_permissions` reads the names of graphs.
         cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
         authorization_server: Issues tokens, unless only an identity provider does.
         session_path: The URL path below which the web interface starts sessions, or "" if it cannot.
@@ -41,6 +42,7 @@ class AccessControl:
     unauthenticated_paths: frozenset[str] = frozenset()
     reload_permissions: Callable[[], bool] = lambda: True
     set_source_graphs: Callable[[SourceSelections], None] = lambda _: None
+    set_prefixes: Callable[[Mapping[str, str]], None] = lambda _: None
     cluster_security: ClusterSecurity | None = None
     authorization_server: AuthorizationServer | None = None
     session_path: str = ""

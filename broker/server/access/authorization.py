@@ -89,6 +89,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         Path(security.permissions) if security.permissions else None,
         select_source_graphs(config),
         find_provider_kind(config),
+        config.sparql.prefixes,
     )
     warn_of_unapplied_sections(config, permissions.list_clients_without_issuer())
     stream_graphs = find_configured_source_graphs(config, partial(list_query_graphs, config))
@@ -104,7 +105,10 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     provider = IdentityProvider(security) if security.provider else None
     authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.token_cache_size)
     access_control = AccessControl(
-        authority, reload_permissions=authority.reload_permissions, set_source_graphs=authority.set_source_graphs
+        authority,
+        reload_permissions=authority.reload_permissions,
+        set_source_graphs=authority.set_source_graphs,
+        set_prefixes=permissions.set_prefixes,
     )
     if cluster is not None:
         cluster.entries.on_revocation = authority.notify_permissions_changed

@@ -96,5 +96,7 @@ def _load_and_check(
             endpoint_jpar=endpoint_jpar,
             check_remainder=check_settings,
         )
-        check_settings(loaded)
+        warnings = check_settings(loaded).warnings
+    for warning in warnings:
+        click.echo(f"warning: {warning}", err=True)
     return loaded

@@ -39,7 +39,7 @@ def check_configured_query(path: str, query: Query, section: OutputConfig | Stre
                 parse_absolute_iri(graph)
             except MalformedRequest as error:
                 raise InvalidSetting(
-                    f"{path}.{setting}", f"{error}; write it in full, without angle brackets"
+                    f"{path}.{setting}", f"{error}; write it in full, or declare its prefix"
                 ) from error
 
 

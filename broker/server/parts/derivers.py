@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import ConfigError, InvalidSetting, NotTheJournalWriter
 from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
@@ -61,7 +63,9 @@ class DeriversPart(Part[DeriverSections]):
             from triplewire.broker.validation.reader import load_shapes
 
             # The digest comes first, so that the next reload notices an edit that falls between the two readings.
-            digests.add("validation", config.validation, sorted(set(map(digest_file, config.validation.shapes))))
+            contents = sorted(set(map(digest_file, config.validation.shapes)))
+            graphs = expand_selection(config.validation.graphs, config.sparql.prefixes)
+            digests.add("validation", replace(config.validation, graphs=graphs), contents)
             with problems.collect():
                 sections.shapes = load_shapes(config.validation, config.limits)
         return sections
@@ -144,5 +148,6 @@ def _load_rules(config: Config, digests: SectionDigests) -> list[Rule]:
     patterns = sorted(
         [[list(map(str, triple)) for triple in part] for part in (rule.head, rule.body)] for rule in rules
     )
-    digests.add("inference", config.inference, patterns)
+    graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
+    digests.add("inference", replace(config.inference, graphs=graphs), patterns)
     return rules

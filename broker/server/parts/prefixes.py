@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from triplewire.broker.config import Config, SparqlConfig
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.lifecycle import Change, Transaction
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
-from triplewire.broker.store.protocol import Store
 
-from .part import Part, Transition
+from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
 
 
@@ -36,22 +36,28 @@ class PrefixesPart(Part[SparqlConfig]):
         digests.local |= {f"sparql.prefixes.{name}": iri for name, iri in config.sparql.prefixes.items()}
         return config.sparql
 
-    async def plan(self, sections: SparqlConfig, _transition: Transition) -> Change | None:
+    async def plan(self, sections: SparqlConfig, transition: Transition) -> Change | None:
         """Return the change that adds the new prefixes. At a start, the store already has them all."""
         store = self.context.engine.store
         added_names = [name for name in sections.prefixes if name not in store.sparql_config.prefixes]
         for name in added_names:
             if not is_valid_prefix_name(name):  # no later reload could take it back
                 raise InvalidSetting(f"sparql.prefixes.{name}", "expected a name such as ex, without a colon")
-        return _PrefixesChange(store, sections) if added_names else None
+        return _PrefixesChange(self.context, transition.config) if added_names else None
 
 
 class _PrefixesChange(Change):
-    def __init__(self, store: Store, config: SparqlConfig) -> None:
+    def __init__(self, context: PartContext, config: Config) -> None:
         super().__init__()
-        self._store = store
+        self._store = context.engine.store
+        self._access_control = context.access_control
         self._config = config
 
     def commit(self, transaction: Transaction) -> None:
         transaction.undo.callback(self._store.set_sparql_config, self._store.sparql_config)
-        self._store.set_sparql_config(self._config)
+        self._store.set_sparql_config(self._config.sparql)
+
+    def adopt(self) -> None:
+        self._access_control.set_prefixes(self._config.sparql.prefixes)
+        # A follower has no rules, so its list of graphs is in no section that the derivers would see change.
+        self._access_control.set_source_graphs(select_source_graphs(self._config))

@@ -92,6 +92,7 @@ class SettingsApplier:
             for part in self.parts
             if (change := await part.plan(settings.sections[type(part)], transition)) is not None
         }
+        report.warnings += settings.warnings
         report.add_plan(transition.changes, changes.values())
         if report.is_dry_run:
             return
@@ -108,7 +109,7 @@ class SettingsApplier:
                 change.adopt()
             for listener in self._listeners:
                 listener(transition.changes)
-        report.warnings = [warning for change in changes.values() for warning in change.warnings]
+        report.warnings = [*settings.warnings, *(warning for change in changes.values() for warning in change.warnings)]
         for warning in report.warnings:
             log.warning("%s", warning)
 

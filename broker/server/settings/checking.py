@@ -12,6 +12,7 @@ from importlib import import_module
 from typing import Any
 
 from triplewire.broker.config import Config, StreamConfig
+from triplewire.broker.config.graph_settings import describe_undeclared_prefixes, expand_stream_graphs
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.server.parts.configured_queries import check_configured_query
@@ -34,12 +35,14 @@ class CheckedSettings:
         sections: The result of each part's `check`.
         digests: The local digest of each enabled section, by its full name such as `inputs.sensors`.
         shared_digests: The digests that brokers on Kafka compare.
+        warnings: What looks wrong in the settings.
     """
 
     config: Config
     sections: dict[type[Part[Any]], Any]
     digests: dict[str, str]
     shared_digests: dict[str, str]
+    warnings: tuple[str, ...] = ()
 
 
 def check_settings(config: Config) -> CheckedSettings:
@@ -54,10 +57,11 @@ def check_settings(config: Config) -> CheckedSettings:
     sections = {part: part.check(config, problems, digests) for part in PARTS}
     for name, stream in config.streams.items():
         with problems.collect():
-            _check_stream(config, name, stream)
+            _check_stream(config, name, expand_stream_graphs(stream, config.sparql.prefixes))
     check_logins(config, problems)
     problems.raise_if_any()
-    return CheckedSettings(config, sections, digests.local, digests.shared)
+    warnings = (*problems.warnings, *describe_undeclared_prefixes(config))
+    return CheckedSettings(config, sections, digests.local, digests.shared, warnings)
 
 
 def _check_stream(config: Config, name: str, stream: StreamConfig) -> None:

@@ -47,7 +47,10 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
     security = config.security
     if security.permissions:
         with problems.collect():
-            Permissions(Path(security.permissions), select_source_graphs(config))
+            permissions = Permissions(
+                Path(security.permissions), select_source_graphs(config), prefixes=config.sparql.prefixes
+            )
+            problems.warnings += permissions.warnings
     with problems.collect():
         RegistrationPolicy(security, Permissions())
     with problems.collect():

@@ -11,11 +11,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.checks import check_config
+from triplewire.broker.config.graph_settings import list_names_read_at_start
 from triplewire.broker.config.locations import locate_invalid_setting
 from triplewire.broker.config.problems import list_problems
 from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
@@ -23,6 +24,7 @@ from triplewire.broker.lifecycle import Reason, Status
 from triplewire.broker.model import Query
 from triplewire.broker.server.access.credentials import ReloadableCredentials
 from triplewire.broker.server.parts.section_digests import SectionChanges
+from triplewire.broker.values.graph_names import expand_graph_name
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .applying import SettingsApplier
@@ -47,6 +49,7 @@ class SettingsReloader:
         self._credentials = credentials
         self._file_contents = source.read_bytes()  # of the settings that are in force
         self._stream_queries = _load_stream_queries(applier.settings.config)
+        self._start_config = applier.settings.config
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
         self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
@@ -136,6 +139,8 @@ class SettingsReloader:
             await self._applier.apply(Reason.RELOAD, settings, report, is_confirmed=is_confirmed)
         if not report.is_dry_run:
             self._file_contents = contents
+            if changes.affect("sparql"):  # the permissions may use a new prefix
+                self._credentials.reload()
 
     def _check_is_running(self) -> None:
         if not self._is_running:
@@ -153,7 +158,19 @@ class SettingsReloader:
             settings = check_settings(config)
         queries = _load_stream_queries(config)
         report.needs_restart += [name for name, query in queries.items() if query != self._stream_queries[name]]
+        report.needs_restart += _list_settings_with_new_prefix(self._start_config, config.sparql.prefixes)
         return settings, contents
+
+
+def _list_settings_with_new_prefix(start_config: Config, prefixes: Mapping[str, str]) -> list[str]:
+    """Return the settings that only a start reads, and in which `prefixes` change the meaning of a graph's name."""
+    return sorted(
+        {
+            setting
+            for setting, name in list_names_read_at_start(start_config)
+            if expand_graph_name(name, prefixes) != expand_graph_name(name, start_config.sparql.prefixes)
+        }
+    )
 
 
 def _load_stream_queries(config: Config) -> dict[str, Query]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -55,6 +55,7 @@ class BrokerEventStreams:
         origin_policy: OriginPolicy | None = None,
         deletion_clock: DeletionClock | None = None,
         supervisor: Supervisor | None = None,
+        get_prefixes: Callable[[], Mapping[str, str]] | None = None,
     ) -> None:
         """Set up the event streams and their port. `writes` applies the updates that save events in the RDF store.
 
@@ -63,7 +64,13 @@ class BrokerEventStreams:
         self._config = config
         self._authority = authority
         self._hub = StreamHub(
-            config, scheduler, writes, partial(list_query_graphs, config), deletion_clock, supervisor=supervisor
+            config,
+            scheduler,
+            writes,
+            partial(list_query_graphs, config),
+            deletion_clock,
+            supervisor=supervisor,
+            get_prefixes=get_prefixes,
         )
         self._stream_port_server = EventStreamPort(
             config,

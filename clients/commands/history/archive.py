@@ -24,6 +24,7 @@ from triplewire.clients.commands.common import (
     require_one_broker,
     url_option,
 )
+from triplewire.clients.commands.graph_options import GraphResolver, resolve_graph_option
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.part_files import is_local_path
 
@@ -227,6 +228,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
         raise click.UsageError("--subject and --predicate must be given together")
     if selection["start"] >= selection["end"]:
         raise click.UsageError("--from is not before --to")
+    if selection["graph"] is not None:
+        selection["graph"] = GraphResolver(None).resolve(selection["graph"])
     session = spark.start_session()
     from triplewire.clients.historic.archive.archive import Archive
     from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, query_archive
@@ -304,6 +307,7 @@ def rollup(  # noqa: PLR0917 - one for each option
 
     Repeating the command changes only the values that late observations have affected.
     """
+    graph = resolve_graph_option(graph, url if out is None else None, access)
     session = spark.start_session()
     from triplewire.clients.historic.archive import rollups, slices
     from triplewire.clients.historic.archive.archive import Archive, translate_spark_errors

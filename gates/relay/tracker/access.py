@@ -16,7 +16,7 @@ node is alive.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
@@ -29,6 +29,7 @@ from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.provider_kind import ProviderKind
 from triplewire.broker.security.token_authority import TokenAuthority
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.gates.bearer import parse_bearer_token
 
 if TYPE_CHECKING:  # A relay uses this module too, and has no use for the registry's WebSocket client.
@@ -183,7 +184,9 @@ class _NoRevocations:
         return False
 
 
-def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
+def create_tracker_security(
+    security: SecurityConfig, prefixes: Mapping[str, str] = STANDARD_PREFIXES
+) -> TrackerSecurity:
     """Set up token validation for a tracker or relay from the `[security]` settings.
 
     The settings may be shared with a broker. If no provider is set, tokens from the broker's
@@ -204,7 +207,9 @@ def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
     provider_kind = ProviderKind(security.provider_kind) if security.provider else ProviderKind.BROKER
     guarded = TokenAuthority(
         None,
-        Permissions(Path(security.permissions) if security.permissions else None, provider_kind=provider_kind),
+        Permissions(
+            Path(security.permissions) if security.permissions else None, provider_kind=provider_kind, prefixes=prefixes
+        ),
         _NoRevocations(),
         IdentityProvider(replace(security, provider=issuer)),
         max_cached_tokens=security.token_cache_size,
