@@ -61,6 +61,11 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
                 with problems.collect():
                     definitions[name] = HistoryDefinition(name, config, analyze_query)
                     digests.add(f"history.{name}", section, sparql=[section.query], is_shared=False)
+                    if definitions[name].is_cross_product():
+                        problems.warnings.append(
+                            f"history.{name}.query has patterns that no variable links, and records every "
+                            "combination of their rows; check the spelling of its variables"
+                        )
         return definitions
 
     async def plan(self, sections: dict[str, HistoryDefinition], transition: Transition) -> Change | None:
