@@ -17,6 +17,7 @@ from triplewire.gates.relay.protocol.statuses import (
     TrackerMessageLimits,
 )
 from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, encode_base64url
+from triplewire.gates.relay.tracker.access import AllowAllPolicy
 from triplewire.gates.relay.tracker.state import TrackerState
 
 if TYPE_CHECKING:
@@ -183,3 +184,24 @@ class TrackerSimulation:
         """Return each node's number of links in a stream."""
         links = self.links(stream)
         return {name: sum(name in link for link in links) for name, node in self.nodes.items() if stream in node.links}
+
+
+def make_overlay(count, *, regions=4, **settings):
+    world = TrackerSimulation(**settings)
+    for number in range(count):
+        world.join(f"n{number:03}", region=f"r{number % regions}")
+        world.step(0.02)
+    world.settle()
+    return world
+
+
+class OnlyAnnPolicy(AllowAllPolicy):
+    """A policy under which any client may join S, but only ann may join T or publish."""
+
+    allowed = frozenset({"ann"})
+
+    def get_join_refusal_reason(self, stream, who):
+        return "not for you" if stream == "T" and who.client_id not in self.allowed else ""
+
+    def get_publisher_client_id(self, _, who):
+        return who.client_id if who.client_id in self.allowed else None
