@@ -85,6 +85,11 @@ class Rights:
             return False
         return self.listed_streams is None or stream in self.listed_streams or self.may_read_all(source_graphs)
 
+    @property
+    def may_run_any(self) -> bool:
+        """Whether the client may run at least one named update."""
+        return self.runnable_updates != frozenset()
+
     def may_run(self, update_name: str) -> bool:
         """Return whether the client may run a named update, even without the rights that its text would need."""
         return self.runnable_updates is None or update_name in self.runnable_updates
@@ -112,7 +117,7 @@ NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset
 
 def list_token_scopes(scopes: frozenset[Scope], rights: Rights) -> frozenset[Scope]:
     """Return the scopes that a token may name, for a client with these permissions."""
-    return scopes if rights.runnable_updates == frozenset() else scopes | {Scope.RUN}
+    return scopes | {Scope.RUN} if rights.may_run_any else scopes
 
 
 def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
@@ -213,7 +218,7 @@ class Access:
 
     def require_any_update(self) -> None:
         """Raise `Forbidden` if the client may neither send updates nor run any named update."""
-        if self.rights.runnable_updates == frozenset():
+        if not self.rights.may_run_any:
             self.require_scope(Scope.UPDATE)
 
 

@@ -309,7 +309,7 @@ def _parse_anonymous(table: Any, graphs: _GraphListParser) -> ScopesAndRights | 
     for scope in _SCOPES_WITH_LOGIN_ONLY:
         if scope in scopes:
             raise ConfigError(f"anonymous.scopes: callers without a login cannot have the scope {scope.value}")
-    if not scopes and rights.runnable_updates == frozenset():
+    if not scopes and not rights.may_run_any:
         return None
     return scopes, replace(rights, consumable_streams=frozenset())
 

@@ -244,7 +244,7 @@ class TokenAuthority:
             )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
         may_change_data = claims.scopes is None or not claims.scopes.isdisjoint({Scope.UPDATE, Scope.RUN})
-        if not may_change_data and rights.runnable_updates != frozenset():
+        if not may_change_data and rights.may_run_any:
             rights = replace(rights, runnable_updates=frozenset())
         client_id = claims.client_id
         # A tracker or relay has one issuer, and the stream registry lists publishers by their plain names.

@@ -52,10 +52,15 @@ def parse_untrusted_json(text: str, decode: Callable[[str], Any] = json.loads) -
             brackets and commas.
         ValueError: The text is not JSON.
     """
+    check_json_limits(text)
+    return decode(text)
+
+
+def check_json_limits(text: str) -> None:
+    """Raise `QueryTooComplex` if `parse_untrusted_json` would refuse a text for its depth or its size."""
     open_brackets = text.count("[") + text.count("{")
     if open_brackets > MAX_JSON_DEPTH or open_brackets + text.count(",") + text.count('"') > MAX_JSON_TOKENS:
         _check_json_token_limits(text)  # Most texts skip this scan: counting characters is much cheaper.
-    return decode(text)
 
 
 def _check_json_token_limits(text: str) -> None:

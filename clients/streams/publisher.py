@@ -14,7 +14,7 @@ from contextlib import suppress
 import httpx
 
 from triplewire.broker.errors import QueryTooComplex
-from triplewire.broker.wire.depth import parse_untrusted_json
+from triplewire.broker.wire.depth import check_json_limits
 from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
@@ -78,7 +78,7 @@ def _encode_json_bodies(events: Sequence[Item]) -> list[bytes]:
     body = encode_events_as_json_array(events)
     if len(events) > 1:
         try:
-            parse_untrusted_json(body.decode())
+            check_json_limits(body.decode())
         except QueryTooComplex:
             middle = len(events) // 2
             return _encode_json_bodies(events[:middle]) + _encode_json_bodies(events[middle:])

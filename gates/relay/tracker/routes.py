@@ -23,6 +23,7 @@ from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import MalformedRequest, NotFound, Overloaded, RequestTooLarge, TooManyRequests
 from triplewire.gates.relay.overlays.paths import reconstruct_path
 from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
+from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 from triplewire.gates.web.assets import AssetBundle, bundle_with_shared_assets
 from triplewire.gates.web.static_routes import add_html_page_routes, build_security_policy
 
@@ -42,8 +43,6 @@ from .state import TrackerState
 NODE_ID_HEADER: Final = "Triplewire-Node"
 STREAM_DELIVERY_MODES: Final = ("stream", "compressed", "priority", "long-polling")
 _MAX_NODES_TO_AVOID_PER_REDIRECT: Final = 32
-# A node that has been in a stream for this long suits every resuming consumer. No overlap is longer.
-_MAX_NEW_NODE_AGE_S: Final = 60.0
 _TOPOLOGY_CACHE_TTL_S: Final = 1.0
 # Redirects of one client beyond this rate do not count as load. Otherwise it could make all nodes but its own look
 # full.
@@ -198,7 +197,8 @@ class OverlayRoutes:
             replay_s = float(parameters["away"]) + float(parameters.get("overlap", 0))
         except (KeyError, ValueError):  # The relay reports invalid values.
             replay_s = math.inf
-        return self._clock() - min(_MAX_NEW_NODE_AGE_S, replay_s)
+        # A node that has been in the stream for the longest overlap suits every resuming consumer.
+        return self._clock() - min(MAX_REPLAY_OVERLAP_S, replay_s)
 
     async def list_streams(self, request: Request) -> Response:
         """List the streams that have nodes, with their numbers of nodes, consumers and publishers."""
