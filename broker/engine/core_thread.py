@@ -127,6 +127,7 @@ class CoreThread:
 
     def submit(self, job: CoreJob, *, bulk: bool) -> None:
         """Hand a job from the event loop to the core thread."""
+        # The job is queued before the call that takes it, because the core thread can run that call at once.
         if bulk:
             self._low_priority_jobs.append(job)
             self._thread.submit(self._run_low_priority_job)
@@ -172,6 +173,7 @@ class CoreThread:
             self.finished_jobs.append((job, outcome))
             self._wake_event_loop()
         else:
+            # An outcome without a write takes this way too. Otherwise it could overtake a write's notifications.
             self._jobs_awaiting_disk_sync.append((job, outcome))
             self._disk_sync_thread.submit(self._sync_store_and_finish_jobs)
 
@@ -198,6 +200,7 @@ class CoreThread:
 
     def _sync_store_and_finish_jobs(self) -> None:
         """Sync the store to disk once for all jobs executed so far, and hand their outcomes to the event loop."""
+        # Count before the sync. The core keeps appending jobs, whose writes this sync may miss.
         job_count = len(self._jobs_awaiting_disk_sync)
         if not job_count:
             return

@@ -203,12 +203,14 @@ class WriteQueue:
             self._complete_subscribe_request(job, job.request, response)
         else:
             self._jobs_awaiting_initial_results[id(job.request)] = job
+        # The follow-up comes last. It can have the reply to the subscribe that was parked above.
         if outcome.follow_up is not None:
             self._deliver_follow_up(outcome.follow_up)
 
     def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
         """Queue a finished request's notifications for the subscribers, and then give its sender the result."""
         self._decrement_pending_jobs(job)
+        # This precedes the result, so that a sync request which follows the response is behind these messages.
         self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
         if outcome.update_result is not None:
@@ -284,6 +286,7 @@ class WriteQueue:
 
     def _run_background_task(self, task: OffloadedWork) -> None:
         """Run a slow query's evaluation on a background thread, and tell the event loop when it has ended."""
+        # `start_draining` cancels only the tasks that exist by then.
         if self._is_draining:
             task.abandon()
         task.run()

@@ -3,8 +3,7 @@
 The broker locks most of its SQLite files exclusively, so SQLite's own backup cannot read them. They are copied as
 bytes instead: first the database, and then its write-ahead log. SQLite changes the database only by moving pages there
 from the log, so the copied log has every page that changed while the database was read, and opening the copy applies
-them again. That holds unless SQLite has restarted the log meanwhile. A restart changes the log's header before it
-overwrites any page (https://sqlite.org/fileformat2.html#wal_reset), and the copy is then repeated.
+them again. If SQLite has restarted the log meanwhile, the copy is repeated.
 """
 
 from __future__ import annotations
@@ -55,10 +54,12 @@ def copy_locked_database(source: Path, target: Path) -> None:
     source_log, target_log = list_database_files(source)[1], list_database_files(target)[1]
     for _ in range(_MAX_DATABASE_COPY_ATTEMPTS):
         generation = _read_generation(source)
+        # The log is copied last, so that it has every page that changes while the database is read.
         copy_file(source, target)
         target_log.unlink(missing_ok=True)
         with contextlib.suppress(FileNotFoundError):
             copy_file(source_log, target_log)
+        # SQLite changes the header before it reuses the log (https://sqlite.org/fileformat2.html#wal_reset).
         if _read_generation(source) == generation:
             return
     raise OSError(errno.EBUSY, "it changes faster than it can be copied", str(source))

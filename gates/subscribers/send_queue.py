@@ -99,13 +99,9 @@ class BoundedSendQueue:
 
     def __init__(self, limits: LimitsConfig) -> None:
         self._limits = limits
-        self._queue: deque[
-            tuple[
-                BrokerMessage | CoalescedNotification,
-                SubscriptionDeliveryState | None,
-                int,
-            ]
-        ] = deque()
+        self._queue: deque[tuple[BrokerMessage | CoalescedNotification, SubscriptionDeliveryState | None, int]] = (
+            deque()
+        )
         self._queued_bytes = 0  # includes the batch that is being sent
         # By spuid; only for coalesced or resumable subscriptions.
         self._delivery_states_by_subscription: dict[str, SubscriptionDeliveryState] = {}
@@ -224,12 +220,14 @@ class BoundedSendQueue:
                 )
             if self._is_closed_to_new_messages:
                 return
+            # Nothing awaits between the check of the queue and this line, so no wake-up is lost.
             self._sender_wakeup_event.clear()
             self._idle_writer = writer
             try:
                 await self._sender_wakeup_event.wait()
             finally:
                 self._idle_writer = None
+            # A callback may have filled the write buffer while this loop was idle.
             if writer is not None and self._undrained_bytes and not self._is_connection_lost:
                 await self._wait_for_send(writer.drain())
                 self._release_sent_bytes(self._undrained_bytes)
@@ -277,6 +275,7 @@ class BoundedSendQueue:
 
     def _begin_step(self, steps: StepTracker) -> None:
         """Make the queued messages one step."""
+        # A later change must not merge into a notification of this step, ahead of its update's other notifications.
         if self._is_coalescing_notifications:
             for _, state, _ in self._queue:
                 if state is not None:
@@ -319,6 +318,7 @@ class BoundedSendQueue:
                         state, entry.delta if isinstance(entry, Notification) else entry.combined_delta()
                     )
         self._sender_wakeup_event.set()
+        # The old connection may be blocked in a send, which would hold it until limits.send_s.
         if self._send_timeout is not None and not self._send_timeout.expired():
             self._send_timeout.reschedule(asyncio.get_running_loop().time())
         return self.resumable_subscription_ids
@@ -517,6 +517,7 @@ class BoundedSendQueue:
         if isinstance(entry, CoalescedNotification):
             if entry.estimated_bytes <= ESTIMATED_ROW_BYTES * MAX_ROWS_ENCODED_ON_EVENT_LOOP:
                 return None
+            # Later changes start another notification, because a thread is about to read this one.
             if state is not None and state.coalescing_notification is entry:
                 state.coalescing_notification = None
             delta = entry.compute_and_cache_delta()
@@ -581,4 +582,5 @@ async def encode_delta_in_thread(delta: BindingsDelta) -> None:
         task = asyncio.create_task(asyncio.to_thread(encode_added_and_removed_rows, delta))
         _encoding_tasks_by_delta_id[id(delta)] = task
         task.add_done_callback(lambda _: _encoding_tasks_by_delta_id.pop(id(delta)))
+    # Other subscribers wait for the same task, so a closing connection must not cancel it.
     await asyncio.shield(task)

@@ -42,6 +42,7 @@ class ReplicationBarrier:
 
     async def wait(self) -> None:
         """Wait until an attempt to catch up has succeeded that began after this call."""
+        # An attempt that is under way may have asked the leader before the client's update.
         needed_attempt = self._started_attempt + 1
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S)
         async with self._lock:
@@ -69,7 +70,7 @@ class SyncResponder:
         """Confirm a request now, or when this broker has caught up."""
         self._last_id = request.sync_id
         if self._task is not None:
-            return
+            return  # the task confirms this request too, after the earlier ones
         if self._barrier is None or request.position == self._barrier.position:
             self._confirm(request.sync_id)
         else:
@@ -82,6 +83,7 @@ class SyncResponder:
 
     async def _confirm_after(self, barrier: ReplicationBarrier) -> None:
         sync_id = None
+        # A request that arrives during the wait can be about a later update, so it needs another wait.
         while sync_id != self._last_id:
             sync_id = self._last_id
             await barrier.wait()

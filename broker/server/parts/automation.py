@@ -119,6 +119,7 @@ class AutomationPart(Part[AutomationSections]):
 
     def _commit(self, sections: AutomationSections, transition: Transition, transaction: Transaction) -> None:
         changes, is_on_kafka = transition.changes, self.context.replication.cluster is not None
+        # Triggers and retention may write from here on, so the commits of the later `PARTS` must not fail.
         transaction.make_final()
         if self._automation is None:
             validator = self.context.engine.require_embedded_store().derivers.validator

@@ -122,6 +122,7 @@ class _DeriversChange(Change):
                 with contextlib.suppress(NotTheJournalWriter):  # this broker recomputes when it takes over
                     transaction.outcome = self._context.engine.core.execute_write(swap.write)
             swap.install()
+        # The derived graphs are written, so the commits of the later `PARTS` must not fail.
         transaction.make_final()
 
     def adopt(self) -> None:

@@ -121,6 +121,7 @@ class StoreSink(FeedWrapper):
 
     async def run(self) -> None:
         """Store the RDF of the stream's events in the target graph, in order, until the stream ends."""
+        # The reader records a batch in its checkpoint when the next is requested, and so only after it is stored.
         async for entries in self.reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
             changes = [change for entry in entries if (change := await self._read_change(entry)) is not None]
             try:
