@@ -331,7 +331,8 @@ class Automation:
     def _expire_batch(self, policy: RetentionPolicy) -> None:
         def delete(quads: set[Quad]) -> None:
             chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
-            self._runner.write(partial(self._store.write_quads, quads, (), is_refusable=False), chain)
+            write = partial(self._store.write_quads, quads, (), is_refusable=False, author=f"retention.{policy.name}")
+            self._runner.write(write, chain)
 
         now_ns = self._deletion_clock.read_ns()
         expire = partial(policy.expire_batch, now_ns, delete)

@@ -202,7 +202,7 @@ class TriggerRunner:
         with store.store_lock:
             chain = cause.chain.add_runs(trigger.name, rows, inserted, store.match_quads, now_ns)
         trigger.start_runs(rows, runs, len(candidates))
-        delta = self.write(partial(store.write_quads, deleted, inserted), chain)
+        delta = self.write(partial(store.write_quads, deleted, inserted, author=f"triggers.{trigger.name}"), chain)
         applied_rows = rows.copy()
         rows.clear()  # a later error must not cause another run
         try:

@@ -9,6 +9,9 @@ earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and 
 
 The last stored field of a receipt is the graph that a Graph Store write created, or an update's counts of quads as
 `ADDED-REMOVED`. Earlier versions ignore that field for an update, so they can share a journal with this one.
+
+In a record, the flag for a created graph is `0;AUTHOR` if the author is not the key's owner, as for an input. Earlier
+versions only compare that field with `1`.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ _QUAD_COUNTS_REGEX = re.compile(r"([0-9]{1,18})-([0-9]{1,18})")
 _RECEIPTS_PER_JSON_LINE = 1000  # one call of the JSON codec holds the GIL
 
 
-def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
+def encode_receipt_for_record(receipt: IdempotencyReceipt, author: str = "") -> str:
     """Encode a request's sender, idempotency key and outcome as the string that its journal record stores.
 
     The sequence number and the time are left out, because the record has them.
@@ -38,10 +41,11 @@ def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
     sender, key = receipt.sender_client_id, receipt.key
     if not NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):  # a colon marks a numbered key
         sender, key = quote(sender, safe=""), quote(key, safe="")
-    details = (
-        f"{receipt.request_digest},{receipt.has_changed_dataset:d},{receipt.was_graph_created:d},"
-        f"{quote(_encode_last_field(receipt), safe='')}"
-    )
+    created = f"{receipt.was_graph_created:d}"
+    if author and author != receipt.sender_client_id and not receipt.was_graph_created:
+        created += f";{quote(author, safe='')}"
+    last_field = quote(_encode_last_field(receipt), safe="")
+    details = f"{receipt.request_digest},{receipt.has_changed_dataset:d},{created},{last_field}"
     return (
         f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}" if sender else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
     )
@@ -68,6 +72,11 @@ def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> Idem
         created_graph_iri=unquote(graph),
     )
     return _decode_last_field(receipt)
+
+
+def read_author_of_receipt(details: str) -> str:
+    """Return the author in a record's idempotency details, or an empty string if they name none."""
+    return unquote(details.split(",", 3)[2].partition(";")[2]) if details else ""
 
 
 def _encode_last_field(receipt: IdempotencyReceipt) -> str:

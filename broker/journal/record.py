@@ -6,8 +6,9 @@
         little endian
     payload of `length` bytes: the body, deflated if that makes it smaller (flag 1), and a line feed
     body: four lengths u32, then origin, graphs that exist afterwards, graphs dropped, quads deleted, quads inserted
-    origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first;
-        or an edit of a history (broker/history/edit/edits.py)
+    graphs that exist afterwards: a graph that the change created is listed twice, if quads are inserted
+    origin: the client (authors.py); if the request had an idempotency key, the details of its receipt and U+001F
+        come first; or an edit of a history (broker/history/edit/edits.py)
     flag 2: the client may only append
     flag 4: the body is deflated, and a second deflated stream follows it, which versions up to 0.4.0 ignore. For each
         displaced reading (broker/update/elements.py), it has two lengths u32, quads deleted and quads inserted.
@@ -20,7 +21,11 @@ from __future__ import annotations
 import io
 import struct
 import zlib
+from collections import Counter
+from collections.abc import Iterable
 from typing import NamedTuple
+
+from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.broker.model import HISTORY_EDIT_PREFIX, QuadDelta
 
@@ -86,6 +91,13 @@ class JournalRecord(NamedTuple):
             else self.client
         )
 
+    @property
+    def new_graphs(self) -> set[str]:
+        """The graphs that the change created. Up to version 0.5.0, only a record that inserts no quad shows them."""
+        if not self.inserted_nquads:
+            return set(self.created_or_written_graphs)
+        return {graph for graph, count in Counter(self.created_or_written_graphs).items() if count > 1}
+
     @classmethod
     def from_delta(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> JournalRecord:
         """Create the record for `delta`.
@@ -96,6 +108,9 @@ class JournalRecord(NamedTuple):
         existing_graphs = named_graphs_of(delta.inserted)
         if delta.created_graphs:
             existing_graphs |= delta.created_graphs
+        new_graphs: Iterable[NamedNode | BlankNode] = ()
+        if delta.inserted and (delta.created_graphs or delta.implicitly_created_graphs):
+            new_graphs = existing_graphs & (delta.created_graphs | delta.implicitly_created_graphs)
         receipt, client = split_receipt_and_client(origin)
         return cls(
             sequence_number=sequence,
@@ -103,7 +118,7 @@ class JournalRecord(NamedTuple):
             client=client,
             inserted_nquads=serialize_quads(delta.inserted),
             deleted_nquads=serialize_quads(delta.deleted),
-            created_or_written_graphs=tuple(map(format_graph_name, existing_graphs)),
+            created_or_written_graphs=tuple(map(format_graph_name, (*existing_graphs, *new_graphs))),
             dropped_graphs=tuple(map(format_graph_name, delta.dropped_graphs)),
             idempotency_receipt=receipt,
             is_append_only=delta.is_append_only,

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from itertools import chain
 from typing import Final, NamedTuple
+
+from pyoxigraph import Store
 
 from triplewire.broker.rights import ALL_RIGHTS, GraphSet, Rights
 
@@ -35,7 +37,10 @@ class Update:
     only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
     text, but a `call`.
 
-    `is_internal` is as in `GraphStoreWrite`.
+    `is_internal` is as in `GraphStoreWrite`. The journal records the `author` (`broker/journal/authors.py`).
+
+    An undo has no text either, but a `planner`. The core calls it with the asserted quads and with a function that lets
+    other threads use the store, and writes the delta that it returns.
     """
 
     sparql: Final[str]
@@ -51,6 +56,8 @@ class Update:
     is_trusted: Final[bool] = False
     call: Final[NamedCall | None] = None
     is_internal: Final[bool] = False
+    author: Final[str] = ""
+    planner: Final[Callable[[Store, Callable[[], None] | None], QuadDelta] | None] = None
 
     @property
     def planning_rights(self) -> Rights:
@@ -115,8 +122,8 @@ class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
 
     `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set.
-    `idempotency_key`, `sender_client_id`, `request_digest` and `is_bulk` are as in `Update`. An `is_internal` write
-    stores events that a stream has accepted, so a broker that is stopping still applies it.
+    `idempotency_key`, `sender_client_id`, `request_digest`, `is_bulk` and `author` are as in `Update`. An `is_internal`
+    write stores events that a stream has accepted, so a broker that is stopping still applies it.
     """
 
     operation: GraphStoreOperation
@@ -130,6 +137,7 @@ class GraphStoreWrite:
     is_bulk: bool = False
     precondition: GraphPrecondition | None = None
     is_internal: bool = False
+    author: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ from triplewire.broker.update.late_readings import list_late_readings
 from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
+from triplewire.gates.sparql.authors import attach_author
 from triplewire.gates.sparql.idempotency import read_idempotency_key
 from triplewire.gates.sparql.update import WriteExecutor
 
@@ -97,7 +98,7 @@ class ForwardedElementGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the elements, and respond with their outcomes."""
         require_forwarder(request)
-        update = _decode_request(await request.read_body())
+        update = attach_author(_decode_request(await request.read_body()), request)
         if (key := read_idempotency_key(request)) is not None:
             update = key.attach_to_write_request(update, request.client_access, "")
         result = await self._write_executor.submit(update)

@@ -37,6 +37,7 @@ from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent
 from triplewire.broker.wire.results import decode_named_terms
 from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER
+from triplewire.gates.sparql.authors import build_author_header
 from triplewire.gates.sparql.idempotency import build_forwarding_headers, read_earlier_quad_counts
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
@@ -142,7 +143,7 @@ class UpdateForwarder:
 
     async def _forward_elements(self, update: Update, *, needs_outcomes: bool) -> UpdateResult:
         url, content = self._journal_url + forwarded_elements.SUBPATH, forwarded_elements.encode_request(update)
-        headers = build_traceparent_headers() | build_forwarding_headers(update) | {LAST_SEQUENCE_HEADER: "?1"}
+        headers = _build_headers(update)
         response = await _await_response(self._http.post(url, content=content, headers=headers))
         # A follower that may write only some graphs can still send plain updates.
         is_restricted = response.status_code == httpx.codes.FORBIDDEN and not needs_outcomes
@@ -157,7 +158,7 @@ class UpdateForwarder:
         await self._forward_write(Update("INSERT DATA {}"), bulk=False)
 
     async def _forward_write(self, request: Update | GraphStoreWrite, *, bulk: bool) -> UpdateResult:
-        headers = build_traceparent_headers() | build_forwarding_headers(request) | {LAST_SEQUENCE_HEADER: "?1"}
+        headers = _build_headers(request)
         if bulk:
             headers["Priority"] = "u=6"
         response = await _await_response(self._send_request(request, headers))
@@ -263,6 +264,11 @@ class UpdateForwarder:
     async def close(self) -> None:
         """Close the HTTP connections to the leader."""
         await self._http.aclose()
+
+
+def _build_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
+    headers = build_traceparent_headers() | build_forwarding_headers(write) | build_author_header(write.author)
+    return headers | {LAST_SEQUENCE_HEADER: "?1"}
 
 
 async def _await_response(request: Awaitable[httpx.Response]) -> httpx.Response:

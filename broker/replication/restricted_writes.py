@@ -15,6 +15,7 @@ from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, Grap
 from triplewire.broker.rights import Rights, Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.sparql.authors import attach_author
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sparql.idempotency import read_idempotency_key
 from triplewire.gates.sparql.update import WriteExecutor, build_write_response_headers
@@ -106,7 +107,7 @@ class RestrictedWriteGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the write, and respond as the Graph Store does. The forwarder hides what its client may not learn."""
         require_forwarder(request)
-        write: Any = decode_restricted_write(await request.read_text())
+        write: Any = attach_author(decode_restricted_write(await request.read_text()), request)
         if (key := read_idempotency_key(request)) is not None:
             write = key.attach_to_write_request(write, request.client_access, "")
         if isinstance(write, GraphStoreWrite):

@@ -21,6 +21,7 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import Conflict, StoreError
+from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
     Bindings,
@@ -200,8 +201,9 @@ class EmbeddedStore:
         before_write: BeforeWriteCallback,
         *,
         is_refusable: bool = True,
+        author: str = "",
     ) -> None:
-        """Delete and then insert quads, as one update of the broker itself.
+        """Delete and then insert quads, as one update of the broker itself. `author` names a trigger or a policy.
 
         Validation can refuse it only if it `is_refusable`. After a `BrokerError`, nothing has changed.
         """
@@ -210,7 +212,7 @@ class EmbeddedStore:
         staged.delete(deleted)
         staged.insert(inserted)
         delta = self.derivers.add_consequences(staged.build_delta(), ALL_RIGHTS, is_refusable=is_refusable)
-        self._write_delta(delta, before_write, is_refusable=is_refusable)
+        self._write_delta(delta, before_write, is_refusable=is_refusable, author=author)
 
     def list_derived_kinds(self) -> list[DerivedKind]:
         """Return the kinds of derived graphs that the store maintains or contains, in the order of recomputation."""
@@ -301,6 +303,7 @@ class EmbeddedStore:
         created_graph: str | None = None,
         *,
         is_refusable: bool = True,
+        author: str = "",
     ) -> None:
         before_write(delta)  # first, because a failed precondition or a missing right may be why the data is invalid
         if self.derivers.validator is not None and is_refusable:
@@ -313,7 +316,7 @@ class EmbeddedStore:
         if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
         elif delta or delta.displaced:
-            self.dataset.write_delta(delta)
+            self.dataset.write_delta(delta, encode_author(author if request is None else request.author))
 
     def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether a named graph exists. A reader process looks it up, if the store has any."""

@@ -135,7 +135,7 @@ class IdempotencyTracker:
         elif delta or delta.displaced or request.request_digest:
             if dataset.persistent_storage is not None and self._checkpoint_sequence_number is None:
                 self._write_checkpoint(dataset.persistent_storage, dataset.last_sequence_number, [])
-            dataset.write_delta(delta, encode_receipt_for_record(receipt))
+            dataset.write_delta(delta, encode_receipt_for_record(receipt, request.author))
         self._receipts.add(receipt)
         self._first_own_sequence_number = min(self._first_own_sequence_number, receipt.journal_sequence_number)
 

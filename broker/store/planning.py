@@ -32,12 +32,15 @@ class UpdatePlanning:
         evaluator: TimeLimitedQueryEvaluator | None,
     ) -> None:
         self._dataset = dataset
+        self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         planners = build_update_planners(sparql_config, limits, evaluator, partial(FigureReader, figure_supply))
         self._fast_planners = planners[:-1]
         self._prepared_planner, self._general_planner = planners[-2:]
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
         """Return the change that an update asks for, from the first planner that handles it."""
+        if update.planner is not None:
+            return update.planner(store, self._pause)
         planners = self._fast_planners
         # Only the prepared planner, which is the last one, can use the terms of a text that is already split.
         for planner in reversed(planners) if type(update.sparql) is SplitUpdateText else planners:

@@ -20,7 +20,7 @@ class SnapshotUpdateText(str):
     elements: str
 
 
-def build_element_update(elements: Elements, idempotency_key: str = "") -> Update:
+def build_element_update(elements: Elements, idempotency_key: str = "", author: str = "") -> Update:
     """Return the request for some elements.
 
     A remote store, or a leader of an earlier version, reads only the request's text. So a trial's text does nothing.
@@ -35,6 +35,7 @@ def build_element_update(elements: Elements, idempotency_key: str = "") -> Updat
         idempotency_key=idempotency_key,
         must_change=update.must_change,
         elements=elements,
+        author=author,
     )
 
 

@@ -28,6 +28,7 @@ from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseF
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
+from .authors import attach_author
 from .conditional import ConditionalRead, DigestReader, read_write_precondition
 from .idempotency import compute_request_fingerprint, read_idempotency_key
 from .query import QueryGate, QueryResponseBody
@@ -257,6 +258,7 @@ class GraphStoreGate:
 
         `location` is the IRI of the graph, if the broker has generated it.
         """
+        write = attach_author(write, request)
         key = read_idempotency_key(request)
         if key is not None:
             write = key.attach_to_write_request(write, request.client_access, fingerprint)

@@ -10,6 +10,7 @@ import asyncio
 import re
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.config import Config
@@ -37,6 +38,7 @@ from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, JSON_CONTENT_TY
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 from triplewire.gates.named_updates.registry import NamedUpdates
 
+from .authors import attach_author, get_author
 from .idempotency import (
     KEY_HEADER,
     RequestIdempotencyKey,
@@ -131,7 +133,8 @@ class UpdateGate:
                 access.require_any_update()
                 return apply(_read_form(request.parse_form(body), access), access, may_queue)
             sparql = request.decode_body(body).removeprefix(BOM)
-            return apply(Update(sparql, using_graphs, using_named_graphs, access.rights), access, may_queue)
+            update = Update(sparql, using_graphs, using_named_graphs, access.rights, author=get_author(access))
+            return apply(update, access, may_queue)
 
         return FastPathOperation(None if is_form else Scope.UPDATE, execute)
 
@@ -194,7 +197,7 @@ class UpdateGate:
     async def _apply_update(
         self, write: Update | NamedCall, key: RequestIdempotencyKey | None, request: HttpRequest
     ) -> UnencodedHttpReply:
-        update = self._authorize(write, request.client_access)
+        update = attach_author(self._authorize(write, request.client_access), request)
         if isinstance(write, Update):
             await refuse_anonymous_remote_access(write.sparql, request.client_access)
         options = self._read_response_options(request)
@@ -217,7 +220,8 @@ class UpdateGate:
     def _authorize(self, write: Update | NamedCall, access: Access) -> Update:
         """Return the update to apply, with the rights that it has. Raise `RequestError` if the client may send none."""
         if isinstance(write, NamedCall):
-            return self._named_updates.bind(write.name, write.values, access)
+            update = self._named_updates.bind(write.name, write.values, access)
+            return replace(update, author=get_author(access)) if access.client_id else update
         if Scope.UPDATE not in access.scopes:
             access.require_any_update()
             if write.sparql != _PROBE:
@@ -378,7 +382,7 @@ def update_from_form(form: UrlParameters, access: Access) -> Update:
 
 
 def _build_update(sparql: str, parameters: UrlParameters, access: Access) -> Update:
-    return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights)
+    return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights, author=get_author(access))
 
 
 def _get_using_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:

@@ -35,7 +35,7 @@ def assemble_input(
         ConfigError: A file or a library is missing.
     """
     switch = SettingsSwitch(settings)
-    keyed_writes = KeyedWrites(writes, recognizes_keys, switch)
+    keyed_writes = KeyedWrites(writes, recognizes_keys, switch, f"inputs.{name}")
     if settings.config.kind is POST:
         return _assemble_for_posts(name, switch, state, keyed_writes)
     assemble = _assemble_for_feed if settings.config.kind is FEED else _assemble_for_topic

@@ -26,12 +26,14 @@ def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
 class KeyedWrites:
     """The way from an input to the store. A key is empty, the input's own, or from `encode_sender_key`.
 
-    `recognizes_keys` says whether the store deduplicates updates by idempotency key. A remote store does not.
+    `recognizes_keys` says whether the store deduplicates updates by idempotency key. A remote store does not. `author`
+    names the input in the journal.
     """
 
     executor: WriteExecutor
     recognizes_keys: bool
     settings: SettingsSwitch
+    author: str = ""
 
     def find_series_executor(self) -> SeriesExecutor | None:
         """Return the executor if it can apply a series, which a follower and a remote store cannot."""
@@ -39,7 +41,7 @@ class KeyedWrites:
 
     async def submit(self, key: str, elements: Elements, rights: Rights = ALL_RIGHTS) -> UpdateResult | None:
         """Apply some elements as one update, or raise `BrokerError`."""
-        update = _decode_sender_key(build_element_update(elements, key))
+        update = _decode_sender_key(build_element_update(elements, key, self.author))
         if rights != ALL_RIGHTS:
             return await self.executor.submit(replace(update, rights=rights))
         try:

@@ -74,8 +74,9 @@ class UpdateSubmitter:
         deliveries = [delivery for delivery, _ in requests]
         # A message with QoS 0 has no key, but must not be applied twice if the whole series is repeated.
         keys = [delivery.idempotency_key or next(self._temporary_keys) for delivery in deliveries]
+        author = self._writes.author
         series = UpdateSeries(
-            [build_element_update(elements, key) for (_, elements), key in zip(requests, keys, strict=True)]
+            [build_element_update(elements, key, author) for (_, elements), key in zip(requests, keys, strict=True)]
         )
         async with self._settings.hold() as settings:
             if settings is not deliveries[0].converted_with:

@@ -47,6 +47,7 @@ log = logging.getLogger("triplewire.gates.stream")
 MAX_UNSTORED_EVENTS = 1000
 # So many events without any RDF are a problem. A stream may well mix other events with its RDF.
 MAX_EVENTS_BEFORE_FIRST_RDF = 100
+_AUTHOR = "streams"
 _MAX_EVENTS_PER_STORE_UPDATE = 100
 _MAX_RETRY_DELAY_S = 5.0
 _MAX_UNREPORTED_RETRYING_S = 2.0
@@ -181,11 +182,11 @@ class StoreSink(FeedWrapper):
         graph = self._target_graph_iri
         added = "".join([change.triples for change in changes if not change.is_removal])
         if not changes[0].is_removal:
-            return GraphStoreWrite(GraphStoreOperation.MERGE, graph, added, is_internal=True)
+            return GraphStoreWrite(GraphStoreOperation.MERGE, graph, added, is_internal=True, author=_AUTHOR)
         text = f"DELETE DATA {{ GRAPH <{graph}> {{\n{changes[0].triples}}} }}"
         if added:
             text += f" ;\nINSERT DATA {{ GRAPH <{graph}> {{\n{added}}} }}"
-        return Update(text, is_internal=True)
+        return Update(text, is_internal=True, author=_AUTHOR)
 
     async def _submit_with_retry(self, write: GraphStoreWrite | Update) -> None:
         """Submit a write until the store applies or refuses it.
