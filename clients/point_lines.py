@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import MAXYEAR, MINYEAR, UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
 
@@ -110,7 +110,10 @@ class _KeyColumn:
 def _format_time(time_us: int | None) -> str:
     if time_us is None:
         raise ValueError("the time is missing")
-    return (_EPOCH + timedelta(microseconds=time_us)).isoformat().replace("+00:00", "Z")
+    time = _EPOCH + timedelta(microseconds=time_us)
+    if not MINYEAR < time.year < MAXYEAR:  # The broker would refuse the row's whole chunk.
+        raise ValueError(f"a history has no times in the year {time.year}")
+    return time.isoformat().replace("+00:00", "Z")
 
 
 def _format_value(value: object, text: object) -> str | None:

@@ -15,12 +15,20 @@ from typing import TYPE_CHECKING
 from .spark.versions import check_installed_spark
 
 if TYPE_CHECKING:
-    from .dataframes import MappedQuads, load_quads, map_to_quads
+    from .dataframes import MappedQuads, load_quads, map_to_quads, read_archive
     from .journal.source import register_spark_data_sources
     from .point_frames import write_points
     from .points import read_points
 
-__all__ = ["MappedQuads", "load_quads", "map_to_quads", "read_points", "register_spark_data_sources", "write_points"]
+__all__ = [
+    "MappedQuads",
+    "load_quads",
+    "map_to_quads",
+    "read_archive",
+    "read_points",
+    "register_spark_data_sources",
+    "write_points",
+]
 _MODULE_BY_NAME = {
     "read_points": ".points",
     "register_spark_data_sources": ".journal.source",

@@ -1,4 +1,4 @@
-"""The public functions for Spark programs: from DataFrames to quads, and from quads into a broker.
+"""The public functions for Spark programs: from DataFrames to quads, from quads into a broker, and from an archive.
 
 They run in the caller's session, which may use Spark Connect, and change none of its settings.
 
@@ -23,6 +23,7 @@ from pyoxigraph import BlankNode, RdfFormat, parse
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
 from triplewire.clients.historic.loading.loading import load_into_broker
@@ -157,6 +158,18 @@ def _split_into_terms(records: DataFrame) -> DataFrame:
     ending = r'(?: (<[^ <>"]*>))? \.\z'
     graph = F.nullif(F.regexp_extract(pieces[2], ending, 1), F.lit(""))
     return lines.select(pieces[0], pieces[1], F.regexp_replace(pieces[2], ending, ""), graph).toDF(*_TERM_COLUMNS)
+
+
+def read_archive(spark: SparkSession, path: str | os.PathLike[str]) -> DataFrame:
+    """Return one row for each addition or removal of a quad in the archive at `path`.
+
+    The columns are those of the journal as a source, and `day`, by which the files are partitioned. The DataFrame has
+    the changes that were archived before the call. This function does not work over Spark Connect.
+
+    Raises:
+        HistoryError: There is no archive at the path.
+    """
+    return Archive(spark, os.fspath(path)).read_changes()
 
 
 def load_quads(

@@ -8,6 +8,7 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
 from itertools import repeat
 from typing import TYPE_CHECKING, Any, Final
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 _ROWS_PER_SLICE: Final = 50_000
 _DOUBLE_BYTES: Final = 8
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def write_points(
@@ -35,6 +37,7 @@ def write_points(
     broker: str | SparqlClient = "http://localhost:8000",
     *,
     on_progress: Callable[[int, int], object] | None = None,
+    on_invalid: Callable[[dict[str, Any]], object] | None = None,
 ) -> Backfill:
     """Add the rows of a pandas or Spark DataFrame to a history, without changing the dataset.
 
@@ -49,9 +52,12 @@ def write_points(
         name: The name of the history.
         broker: The broker's URL, or a client that has the credentials.
         on_progress: Called after each chunk, with the number of points sent and the number of all points.
+        on_invalid: If given, an invalid row does not stop the others from being stored. It is called for each such
+            row and each row without a value, with a dict of the key's columns, `time` as text, `value`, `text` and
+            `reason`.
 
     Raises:
-        SourceError: A column is missing, or a row is invalid. Nothing was stored.
+        SourceError: A column is missing, or a row is invalid and there is no `on_invalid`. Nothing was stored.
         ClientError: The history does not exist, or the broker refused the points or stayed unreachable.
     """
     with (
@@ -66,7 +72,7 @@ def write_points(
         formatter = PointFormatter(read_key_terms(client, name, key_columns))
         total_count = 0
         with gzip.open(file, "wb", compresslevel=1) as output:
-            for line in _format_rows(formatter, read_rows(frame, key_columns)):
+            for line in _format_rows(formatter, read_rows(frame, key_columns), key_columns, on_invalid):
                 output.write(line.encode())
                 total_count += 1
         file.seek(0)
@@ -88,11 +94,33 @@ def _check_columns(columns: list[str], key_columns: Sequence[str]) -> None:
         raise SourceError(f"the DataFrame has no column {', '.join(missing)}; the history needs {', '.join(needed)}")
 
 
-def _format_rows(formatter: PointFormatter, rows: Iterator[Sequence[Any]]) -> Iterator[str]:
+def _format_rows(
+    formatter: PointFormatter,
+    rows: Iterator[Sequence[Any]],
+    key_columns: Sequence[str],
+    on_invalid: Callable[[dict[str, Any]], object] | None,
+) -> Iterator[str]:
+    for row in rows:
+        try:
+            line = formatter.format_row(row)
+        except ValueError as error:
+            if on_invalid is None:
+                raise SourceError(str(error)) from error
+            on_invalid(_describe_row(row, key_columns, str(error.__cause__ or error)))
+            continue
+        if line is not None:
+            yield line
+        elif on_invalid is not None:
+            on_invalid(_describe_row(row, key_columns, "the value is missing"))
+
+
+def _describe_row(row: Sequence[Any], key_columns: Sequence[str], reason: str) -> dict[str, Any]:
+    *key, time_us, value, text = row
     try:
-        yield from filter(None, map(formatter.format_row, rows))
-    except ValueError as error:
-        raise SourceError(str(error)) from error
+        time = None if time_us is None else (_EPOCH + timedelta(microseconds=time_us)).isoformat()
+    except OverflowError:
+        time = f"{time_us} microseconds since 1970"
+    return dict(zip(key_columns, key, strict=True), time=time, value=value, text=text, reason=reason)
 
 
 def _read_pandas_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequence[Any]]:

@@ -36,6 +36,7 @@ BENCHMARKS = {
     "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),
     "import": ("test_historic_mapping.py", "morph", {"BENCH_ROWS": "100000"}),
     "import-cost": ("test_import_cost.py", "", {}),
+    "import-joins": ("test_import_joins.py", "", {}),
     "map": ("test_page_frames.py", "map", {}),
     "streams": ("test_stream_fanout.py", "consumer_count", {"MODES": "plain,window", "PEERS": "triplewire,mosquitto"}),
     "filters": ("test_stream_filters.py", "", {}),

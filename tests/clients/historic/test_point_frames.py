@@ -58,6 +58,36 @@ def test_points_of_all_chunks_equal_the_frame(broker, key, monkeypatch):
     assert progress == [(70, len(expected)), (len(expected), len(expected))]
 
 
+def test_on_invalid_gets_each_row_that_is_left_out_and_the_others_are_stored(client, key):
+    frame = build_frame(key, [0.5, 1.5, 2.5, 3.5, None, 5.5])
+    frame.loc[1, "time"] = pd.NaT
+    frame.loc[2, "key"] = None
+    frame.loc[3, "key"] = "no IRI"
+    rows = []
+
+    write_points(frame, "observations", client, on_invalid=rows.append)
+
+    assert list_values(client, key) == [0.5, 5.5]
+    assert [(row["key"], row["time"], row["value"]) for row in rows] == [
+        (key, None, 1.5),
+        (None, "2020-01-01T02:00:00+00:00", 2.5),
+        ("no IRI", "2020-01-01T03:00:00+00:00", 3.5),
+        (key, "2020-01-01T04:00:00+00:00", None),
+    ]
+    assert len({row["reason"] for row in rows}) == 4
+
+
+def test_times_that_the_broker_would_refuse_are_invalid_rows(client, key):
+    times = ["0001-12-31T23:59:59", "0002-01-01T00:00:00", "9998-12-31T23:59:59", "9999-01-01T00:00:00"]
+    frame = pd.DataFrame({"key": key, "time": pd.Series(times, dtype="datetime64[s]").dt.tz_localize(UTC), "value": 1})
+    rows = []
+
+    backfill = write_points(frame, "observations", client, on_invalid=rows.append)
+
+    assert backfill.stored == 2
+    assert [row["time"][:19] for row in rows] == [times[0], times[3]]
+
+
 def test_values_keep_their_types(client, key):
     values = [1, 2.5, Decimal("0.1"), True, 'a\t"b"\n', Iri("urn:open"), float("inf")]
 
