@@ -360,7 +360,11 @@ class TracingConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """All settings of a broker, relay or tracker."""
+    """All settings of a broker, relay or tracker.
+
+    Named sections keep the order of the user's file, in which triggers run. So the examples of `conf/broker.toml` are
+    not among the defaults. The stream `events` is, because it runs unless it is turned off.
+    """
 
     http: HttpConfig = field(default_factory=HttpConfig)
     websocket: WebSocketConfig = field(default_factory=WebSocketConfig)
@@ -377,14 +381,14 @@ class Config:
     stream: StreamGateConfig = field(default_factory=StreamGateConfig)
     streams: dict[str, StreamConfig] = field(default_factory=lambda: {"events": StreamConfig()})
     connectors: ConnectorsConfig = field(default_factory=ConnectorsConfig)
-    outputs: dict[str, OutputConfig] = field(default_factory=lambda: {"changes": OutputConfig()})
-    inputs: dict[str, InputConfig] = field(default_factory=lambda: {"updates": InputConfig()})
-    updates: dict[str, NamedUpdateConfig] = field(default_factory=lambda: {"move": NamedUpdateConfig()})
+    outputs: dict[str, OutputConfig] = field(default_factory=dict)
+    inputs: dict[str, InputConfig] = field(default_factory=dict)
+    updates: dict[str, NamedUpdateConfig] = field(default_factory=dict)
     inference: InferenceConfig = field(default_factory=InferenceConfig)
     validation: ValidationConfig = field(default_factory=ValidationConfig)
-    triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})
-    retention: dict[str, RetentionConfig] = field(default_factory=lambda: {"observations": RetentionConfig()})
-    history: dict[str, HistoryConfig] = field(default_factory=lambda: {"values": HistoryConfig()})
+    triggers: dict[str, TriggerConfig] = field(default_factory=dict)
+    retention: dict[str, RetentionConfig] = field(default_factory=dict)
+    history: dict[str, HistoryConfig] = field(default_factory=dict)
     map: MapConfig = field(default_factory=MapConfig)
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)

@@ -25,11 +25,11 @@ def _format_table(settings: Any, defaults: Any, path: str, with_secrets: bool) -
     subtables: list[tuple[str, Any, Any]] = []
     lines = []
     for name, value in _list_setting_names_and_values(settings):
-        default = _default_value(defaults, name)
-        if is_dataclass(value) or (isinstance(value, dict) and any(map(is_dataclass, value.values()))):
+        default = type(value)() if isinstance(settings, dict) else getattr(defaults, name)
+        if is_dataclass(value) or isinstance(settings, Config):  # which also has the tables of named sections
             subtables.append((name, value, default))
             continue
-        comment = "" if value == default else f"  # default: {_format_value(default)}" if default is not None else ""
+        comment = "" if value == default else f"  # default: {_format_value(default)}"
         shown = value if with_secrets else _redact_setting(settings, name, value)
         if shown != value:
             comment = f"{comment or '  #'} without the values that may be secrets"
@@ -60,11 +60,6 @@ def _list_setting_names_and_values(settings: Any) -> list[tuple[str, Any]]:
     if isinstance(settings, dict):
         return list(settings.items())
     return [(setting.name, getattr(settings, setting.name)) for setting in fields(settings)]
-
-
-def _default_value(defaults: Any, name: str) -> Any:
-    """Return the default of a setting, or None for a stream or connector that does not exist by default."""
-    return defaults.get(name) if isinstance(defaults, dict) else getattr(defaults, name, None)
 
 
 def _format_key(name: str) -> str:

@@ -9,12 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.broker.config import Config, load, load_with_keywords
+from triplewire.broker.config import Config, build_section, load, load_with_keywords
 from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
 SHIPPED = ROOT / "conf" / "broker.toml"
+NAMED_SECTION_KINDS = ("outputs", "inputs", "updates", "triggers", "retention", "history")
 
 
 def listed(value):
@@ -28,7 +29,17 @@ def test_shipped_broker_toml_lists_every_setting_with_its_default():
     for (section, older), name in RENAMED_SETTINGS.items():
         table = shipped["streams"]["events"] if section == "streams" else shipped[section]
         assert table.pop(older) == table[name]
-    assert shipped == listed(asdict(Config()))
+    examples = {kind: {name: {} for name in shipped[kind]} for kind in NAMED_SECTION_KINDS}
+    assert all(examples.values())
+    assert shipped == listed(asdict(build_section(Config, examples)))
+
+
+@pytest.mark.parametrize("kind", NAMED_SECTION_KINDS)
+def test_named_sections_keep_their_order_even_with_the_name_of_an_example(kind):
+    (example,) = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))[kind]
+    names = ["first", example, "last"]
+    assert list(getattr(build_section(Config, {kind: {name: {} for name in names}}), kind)) == names
+    assert getattr(Config(), kind) == {}
 
 
 def test_every_setting_is_used_somewhere_in_the_source_code():
@@ -38,9 +49,10 @@ def test_every_setting_is_used_somewhere_in_the_source_code():
         for path in (ROOT / folder).rglob("*.py")
         if path.name not in {"config.py", "jpar.py"}
     )
-    sections = asdict(Config())
+    config = load(SHIPPED, environment={})
+    sections = asdict(config)
     for section in sections:
-        if isinstance(getattr(Config(), section), dict):
+        if isinstance(getattr(config, section), dict):
             (sections[section],) = sections[section].values()
     attributes = set(re.findall(r"\.(\w+)", code))
     for section, settings in sections.items():

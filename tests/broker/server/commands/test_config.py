@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 
-from triplewire.broker.config import Config, load
+from triplewire.broker.config import Config, build_section, load
 from triplewire.clients import cli
 
 
@@ -14,7 +15,10 @@ def test_config_command_prints_the_defaults_as_a_commented_loadable_toml_file(ca
     assert "# 0: any free port" in text
     file = tmp_path / "broker.toml"
     file.write_text(text)
-    assert load(file, environment={}) == Config()
+    examples = {
+        kind: {name: {}} for kind, name in re.findall(r"^\[(\w+)\.(\w+)\]", text, re.MULTILINE) if kind != "sparql"
+    }
+    assert load(file, environment={}) == build_section(Config, examples)
 
 
 def test_config_command_annotates_changed_settings_with_their_default_values(capsys, tmp_path, monkeypatch):
