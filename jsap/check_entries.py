@@ -20,12 +20,13 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_keyword
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES, XSD_DATATYPE_NAMES
 
 from . import prologue, variable_scan
 from .entries import Entry
 from .forced_bindings import TextEdit, compute_binding_edits, format_did_you_mean_hint
 from .json_members import join_dotted_path
-from .lexical import INTEGER_DATATYPES, XSD_DATATYPE_NAMES, to_lexical_form
+from .lexical import to_lexical_form
 from .terms import FORCED_BINDING_TYPE_NAMES, ForcedBinding, expand_iri, format_term
 
 Severity: TypeAlias = Literal["error", "warning"]

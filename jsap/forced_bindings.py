@@ -23,9 +23,9 @@ from typing import TypeAlias
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .json_members import join_dotted_path
-from .lexical import INTEGER_DATATYPES
 from .terms import ForcedBinding, format_term
 from .variable_scan import VariableRole, VariableScanResult, VariableScope, VariableUse, scan_variables
 

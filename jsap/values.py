@@ -15,9 +15,10 @@ from typing import Any, Final, Self, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
-from .lexical import INTEGER_DATATYPES, fits_oxigraph_decimal, format_day_time_duration, validate_lexical_form
+from .lexical import fits_oxigraph_decimal, format_day_time_duration, validate_lexical_form
 
 
 class Iri(str):

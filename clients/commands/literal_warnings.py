@@ -15,7 +15,7 @@ from pyoxigraph import Literal, RdfFormat, parse
 
 from triplewire.broker.rdf_files import open_rdf_file
 from triplewire.broker.values.namespaces import XSD
-from triplewire.jsap.lexical import INTEGER_DATATYPES
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 _SCAN_BYTES = 1 << 20
 _OVERLAP_BYTES = 200  # for a match across two blocks

@@ -14,9 +14,9 @@ from typing import Any, Literal
 from mcp.types import Tool, ToolAnnotations
 
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.jsap.entries import Entry
-from triplewire.jsap.lexical import INTEGER_DATATYPES
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 

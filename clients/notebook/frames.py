@@ -31,13 +31,13 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Bindings, Query, Row, Term
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
-from triplewire.jsap.lexical import INTEGER_DATATYPES
 
 _TRIPLE_COLUMNS = ("subject", "predicate", "object")
 

@@ -14,9 +14,10 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.gates.connectors.conversion.documents import parse_decimal
-from triplewire.jsap.lexical import INTEGER_DATATYPES, validate_lexical_form
+from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.terms import ForcedBinding, expand_iri
 
 _MAX_IRI_CHARS = 8192  # checked IRIs are cached

@@ -16,9 +16,9 @@ from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.operations import InsertOrDeleteDataOperation, ModifyOperation, parse_operations
 from triplewire.broker.update.validation import validate_update
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
+from triplewire.broker.values.xsd import XSD_DATATYPE_NAMES
 from triplewire.jsap.check_entries import make_sample_binding_values
 from triplewire.jsap.forced_bindings import format_did_you_mean_hint, format_similar_or_all_names_hint
-from triplewire.jsap.lexical import XSD_DATATYPE_NAMES
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import expand_iri
 from triplewire.jsap.variable_scan import VariableRole, scan_variables

@@ -10,8 +10,8 @@ from decimal import Decimal
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.gates.connectors.message import InputMessage
-from triplewire.jsap.lexical import INTEGER_DATATYPES
 from triplewire.jsap.terms import ForcedBinding, expand_iri
 
 from .paths import MessagePathContext, MessageValuePath, compile_variable_value_path

@@ -17,8 +17,8 @@ from urllib.parse import quote_plus
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.gates.connectors.events import term_text
-from triplewire.jsap.lexical import INTEGER_DATATYPES
 
 from .placeholders import SparqlJsonRow, SparqlJsonTerm, TemplateParser
 

@@ -9,9 +9,9 @@ from pyoxigraph import Literal, NamedNode, Quad, Store, serialize
 
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import XSD_DATATYPE_NAMES
 from triplewire.clients import cli
 from triplewire.clients.commands.literal_warnings import find_literal_warnings
-from triplewire.jsap.lexical import XSD_DATATYPE_NAMES
 
 NODE = NamedNode("http://example.org/a")
 LONG = "0.0030000000000000005"
