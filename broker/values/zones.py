@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, timedelta, timezone, tzinfo
+from functools import lru_cache
 from zoneinfo import ZoneInfo
 
 MAX_OFFSET = timedelta(hours=23, minutes=59)  # RFC 3339, 5.6
@@ -28,6 +29,7 @@ def parse_zone(text: str, max_offset: timedelta = MAX_OFFSET) -> tzinfo:
         raise ValueError(f"{text!r:.100} is not {ZONE_DESCRIPTION}") from error
 
 
+@lru_cache(maxsize=256)  # The times of one source have few offsets.
 def parse_offset(text: str, max_offset: timedelta = MAX_OFFSET) -> timezone:
     """Parse the offset at the end of a time: hours and optional minutes, or `Z`, `UTC` or `GMT` in any case.
 

@@ -22,6 +22,7 @@ from triplewire.clients.historic.sources.table import SourceTable
 
 from .execution import MappedRows, apply_mapping_rules, build_quad_records
 from .joins import build_joined_quad_records
+from .pattern_warnings import describe_doubtful_patterns
 from .point_records import ROW_ORDER_COLUMNS, build_point_record
 from .rdf import parse_lines_to_quad_records, read_rdf_table
 from .repeated_hours import resolve_repeated_dst_hours
@@ -43,6 +44,7 @@ class CompiledMapping:
         """
         self.tables: dict[str, SourceTable] = {}
         self._base_iri = mapping.base_iri
+        self._pattern_notes = describe_doubtful_patterns(mapping)
         self._rows: dict[str, MappedRows] = {}
         used_names = {rule.source_name for rule in mapping.rules}
         used_names |= {rule.join.parent_source_name for rule in mapping.rules if rule.join}
@@ -62,7 +64,7 @@ class CompiledMapping:
     @property
     def notes(self) -> tuple[str, ...]:
         """The assumptions that were made about the sources."""
-        return tuple(note for table in self.tables.values() for note in table.report_notes)
+        return (*self._pattern_notes, *(note for table in self.tables.values() for note in table.report_notes))
 
     def switch_to_points(self, mapping: PointMapping) -> None:
         """Make the records hold the point of each observation, and no quads. The same rows are rejected."""

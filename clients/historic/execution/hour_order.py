@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, timezone
 from functools import cache
 from itertools import pairwise
 from typing import Final
-from zoneinfo import ZoneInfo
 
+from triplewire.broker.values.zones import parse_zone
 from triplewire.clients.historic.plan import (
     MappingPlan,
     SourceFieldReference,
@@ -157,9 +157,9 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
         return False
     if time_format.zone_field is not None:
         return True
-    if time_format.zone.startswith(("+", "-")):  # a fixed offset
+    zone = parse_zone(time_format.zone)
+    if isinstance(zone, timezone):  # a fixed offset
         return False
-    zone = ZoneInfo(time_format.zone)
     if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
         days = (date.fromordinal(day) for day in range(_DST_SEARCH_FIRST_DAY, _DST_SEARCH_END_DAY))
         return any(wall_time_occurs_twice(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days)

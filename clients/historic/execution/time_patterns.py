@@ -6,13 +6,15 @@ import re
 from functools import cache
 from typing import Final
 
-_PATTERN_TOKEN: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
+from triplewire.broker.values.time_patterns import split_pattern, unquote_token
+
 # With a single letter, these fields read one or two digits, unless more digits follow directly.
 _ZERO_PADDED_PATTERN_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
 _REGEX_BY_PATTERN_LETTER: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
 UNIT_EXPONENT_BY_EPOCH_FORMAT: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
 """Formats that count from 1970, each with the power of 1000 that divides it into seconds."""
 
+UTC_ZONE_NAMES: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
 UTC_OFFSET_PATTERN: Final = r"(?:Z|[+-](?:(?:0[0-9]|1[0-3])(?::?[0-5][0-9])?|14(?::?00)?))"
 _ISO_DATE: Final = "[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"
 ISO_TIME_PATTERN: Final = (
@@ -39,7 +41,7 @@ def make_leading_zeros_optional(pattern: str) -> str:
 
     The hour field `k` (1 to 24) becomes `H`.
     """
-    tokens = _tokenize_pattern(pattern)
+    tokens = split_pattern(pattern)
     relaxed_tokens = []
     for index, token in enumerate(tokens):
         is_delimited = not any(
@@ -56,7 +58,7 @@ def build_hour_24_regex(pattern: str) -> str | None:
 
     The two groups hold the text before and after the hour.
     """
-    tokens = _tokenize_pattern(pattern)
+    tokens = split_pattern(pattern)
     hour_tokens = [token for token in tokens if token[0] in "Hk"]
     if len(hour_tokens) != 1 or any(token[0] in "ha" for token in tokens):
         return None
@@ -69,7 +71,7 @@ def _token_to_regex(token: str) -> str:
     if letter in "Hk":
         return ")24("
     if letter == "'":
-        return re.escape(token[1:-1].replace("''", "'") or "'")
+        return re.escape(unquote_token(token))
     if not letter.isalpha():
         return re.escape(token)
     if letter == "S":
@@ -77,7 +79,3 @@ def _token_to_regex(token: str) -> str:
     if letter in _REGEX_BY_PATTERN_LETTER and count < (3 if letter == "M" else 9):
         return _REGEX_BY_PATTERN_LETTER[letter] % ("1,2" if count == 1 else count)
     return ".+?"
-
-
-def _tokenize_pattern(pattern: str) -> list[str]:
-    return [match.group() for match in _PATTERN_TOKEN.finditer(pattern)]

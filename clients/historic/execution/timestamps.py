@@ -25,6 +25,7 @@ from .time_patterns import (
     ISO_VARIANT_REPLACEMENTS,
     UNIT_EXPONENT_BY_EPOCH_FORMAT,
     UTC_OFFSET_PATTERN,
+    UTC_ZONE_NAMES,
     build_hour_24_regex,
     make_leading_zeros_optional,
 )
@@ -45,7 +46,6 @@ _CANONICAL_DATE_TIME_PATTERN: Final = (
 # A pattern reads an offset or a zone if it has one of these letters outside of quoted text.
 _QUOTED_PATTERN_TEXT_REGEX: Final = re.compile(r"'[^']*'")
 _TIME_ZONE_PATTERN_LETTERS: Final = frozenset("XxZzOV")
-_UTC_ZONE_NAMES: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
 _MICROSECONDS_PER_DAY: Final = 86_400_000_000
 _DAYS_PER_CENTURY: Final = 36_525  # Exact from any day of 1901 to 1999.
 _SPARK_FIRST_TWO_DIGIT_YEAR: Final = 2000
@@ -188,7 +188,7 @@ def _wall_time_to_latest_instant(wall_time: Column, zone: str | Column) -> Colum
 
 def _to_utc_text(timestamp: Column, is_utc: bool | Column, zone: str | Column, is_second_hour: Column | None) -> Column:
     """Format a timestamp in UTC with the suffix Z, or without a suffix if its zone is unknown."""
-    if is_utc is True or (isinstance(zone, str) and (not zone or zone in _UTC_ZONE_NAMES)):
+    if is_utc is True or (isinstance(zone, str) and (not zone or zone in UTC_ZONE_NAMES)):
         suffix = F.lit("Z") if is_utc is True or zone else F.when(F.lit(is_utc), "Z").otherwise("")
         return F.concat(format_in_utc(timestamp), suffix)
     instant = _wall_time_to_instant(timestamp, zone, is_second_hour)

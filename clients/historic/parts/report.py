@@ -17,6 +17,7 @@ from triplewire.clients.historic.part_files import POINTS_FORMAT, PartFileManife
 
 MAX_REPORTED_SENSORS: Final = 1000
 MAX_REPORTED_PROPERTIES: Final = 1000
+ADVICE_FOR_1970: Final = "check the unit of Unix times (epoch_s or epoch_ms), and that the format has the year"
 _MAX_LISTED_SENSORS: Final = 20
 _MAX_LISTED_PROPERTIES: Final = 50
 _MAX_REPORTED_JUMPS: Final = 5
@@ -49,6 +50,11 @@ class PropertySummary:
     def format_range(self) -> str:
         """Return the range as text, or a dash if no result is a number."""
         return "-" if self.minimum is None else f"{self.minimum:.10g} to {self.maximum:.10g}"
+
+
+def is_in_1970(time: str | None) -> bool:
+    """Check whether an xsd:dateTime is in the year to which a Unix time in too small a unit leads."""
+    return time is not None and time.startswith("1970-")
 
 
 def find_time_jumps(periods: Iterable[int]) -> tuple[tuple[str, str], ...]:
@@ -174,6 +180,8 @@ class MappingReport:
             lines.append(
                 f"future times   {self.future:>14,}  check the zone, the century, and the order of day and month"
             )
+        if is_in_1970(self.first):
+            lines.append(f"times in 1970  {ADVICE_FOR_1970}")
         lines += [f"jump in time   {start} to {end}" for start, end in self.jumps]
         if self.missing_cells:
             lines.append(f"missing cells  {sum(self.missing_cells.values()):>14,}")

@@ -13,7 +13,9 @@ from typing import Final, NamedTuple
 
 from triplewire.clients.historic.conflicts import ValueConflicts, find_separating_columns, select_conflicting_groups
 from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
 from triplewire.clients.historic.lexical import SOSA, SOSA_SIMPLE_RESULT
+from triplewire.clients.historic.parts.report import ADVICE_FOR_1970, is_in_1970
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
     ConstantTerm,
@@ -117,6 +119,9 @@ def preview_files(
         for source in unpacked.sources:
             _add_source(preview, unpacked, source, max_values, max_quads)
     preview.quads = list(dict.fromkeys(preview.quads))
+    preview.notes += describe_doubtful_patterns(mapping)
+    if is_in_1970(min((reading.time for reading in preview.readings if reading.time), default=None)):
+        preview.notes.append(f"there are times in 1970: {ADVICE_FOR_1970}")
     return preview
 
 

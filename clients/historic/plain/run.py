@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
+from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
 from triplewire.clients.historic.input_size import count_values_per_row
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.output import (
@@ -92,7 +93,7 @@ class _Run:
         self._filtered_count = 0
         self._missing_cells = Counter[str]()
         self._unused_columns: list[str] = []
-        self._notes: list[str] = []
+        self._notes = describe_doubtful_patterns(self._plan)
 
     def add_source(self, source: MappingSource) -> None:
         """Read and map all rows of a source, unless no rule reads it."""

@@ -5,49 +5,21 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from decimal import Decimal
 from functools import lru_cache
-from zoneinfo import ZoneInfo
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.time_patterns import IMPORT_RULES, DatePattern
+from triplewire.broker.values.times import parse_common_datetime
+from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.time_patterns import make_leading_zeros_optional
 from triplewire.clients.historic.plan import RowRejectionReason, TimeFormat
 
 from .terms import SPACE, RowRejected, TypedText, canonicalize_decimal
 
-_JAVA_ZONE = r"(?:\[[A-Za-z/_+-]+\])?"
-_ZONE = rf"(?: *(?P<X>Z|z|UTC|GMT|[+-][0-9]{{2}}(?::?[0-9]{{2}})?){_JAVA_ZONE})?"
-_DATES = (
-    "(?P<y>[0-9]{4})-(?P<M>[0-9]{1,2})-(?P<d>[0-9]{1,2})",
-    "(?P<y>[0-9]{4})/(?P<M>[0-9]{1,2})/(?P<d>[0-9]{1,2})",
-    "(?P<y>[0-9]{4})(?P<M>[0-9]{2})(?P<d>[0-9]{2})",
-)
-_TIMES = (
-    rf"(?:[Tt]| +)(?P<H>[0-9]{{1,2}}):(?P<m>[0-9]{{2}})(?::(?P<s>[0-9]{{2}})(?:[.,](?P<S>[0-9]{{1,9}}))?)?{_ZONE}",
-    rf"[Tt](?P<H>[0-9]{{2}})(?P<m>[0-9]{{2}})(?P<s>[0-9]{{2}})(?:[.,](?P<S>[0-9]{{1,9}}))?{_ZONE}",
-    "",
-)
-_ISO = [re.compile(date + time) for date in _DATES for time in _TIMES]
 _UNITS = ("epoch_s", "epoch_ms", "epoch_us", "epoch_ns")
-_MONTHS = (
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-)
-_SHORT_MONTHS = tuple(name[:3] for name in _MONTHS)
-_PATTERN_TOKEN_REGEX = re.compile(r"'(?P<quoted>(?:[^']|'')*)'|(?P<letter>[A-Za-z])(?P=letter)*|(?P<other>[^A-Za-z'])")
-_OFFSET_REGEX = re.compile(r"[+-][0-9]{2}(?::?[0-9]{2})?")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -98,8 +70,8 @@ def read_clock(text: str, time_format: TimeFormat) -> datetime | None:
 def find_zone(name: str) -> tzinfo | None:
     """Return the zone with an IANA name or an offset, or None if there is no such zone."""
     try:
-        return _parse_utc_offset(name) if name == "Z" or _OFFSET_REGEX.fullmatch(name) else ZoneInfo(name)
-    except (LookupError, ValueError, OSError):
+        return parse_zone(name, MAX_XSD_OFFSET)
+    except ValueError:
         return None
 
 
@@ -112,14 +84,16 @@ def _place_in_zone(wall_time: datetime, zone: tzinfo | None) -> datetime | None:
 
 
 def _parse_with_format(text: str, format_: str, first_year: int) -> datetime | None:
-    try:
-        if format_ in _UNITS:
+    if format_ in _UNITS:
+        try:
             return _parse_epoch(text, format_)
-        patterns = [_compile_date_pattern(format_)] if format_ else _ISO
-        match = next(filter(None, (pattern.fullmatch(text) for pattern in patterns)), None)
-        return None if match is None else _build_datetime(match.groupdict(), first_year)
-    except (ValueError, OverflowError):
-        return None
+        except OverflowError:
+            return None
+    if format_:
+        parsed = _compile_date_pattern(format_, first_year).parse(text)
+    else:
+        parsed = parse_common_datetime(text, MAX_XSD_OFFSET)
+    return None if parsed is None else parsed.to_datetime()
 
 
 def _parse_epoch(text: str, format_: str) -> datetime | None:
@@ -137,81 +111,13 @@ def _parse_epoch(text: str, format_: str) -> datetime | None:
     return _EPOCH + timedelta(microseconds=-micros if match[1] else micros)
 
 
-def _build_datetime(fields: dict[str, str | None], first_year: int) -> datetime:
-    year = fields.get("y") or "1970"
-    rest = (fields.get("m"), fields.get("s"), fields.get("S"))
-    is_end = fields.get("H") == "24" and not any(int(part or 0) for part in rest)
-    if is_end:
-        fields = {**fields, "H": "0"}
-    local = (
-        timedelta(days=is_end)
-        + datetime(  # noqa: DTZ001 the zone comes next
-            first_year + (int(year) - first_year) % 100 if len(year) == 2 else int(year),
-            _parse_month(fields.get("M") or "1"),
-            int(fields.get("d") or 1),
-            _parse_hour(fields),
-            int(fields.get("m") or 0),
-            int(fields.get("s") or 0),
-            int((fields.get("S") or "0")[:6].ljust(6, "0")),
-        )
-    )
-    offset = fields.get("X")
-    return local if offset is None else local.replace(tzinfo=_parse_utc_offset(offset))
-
-
-def _parse_month(text: str) -> int:
-    return int(text) if text.isdigit() else _SHORT_MONTHS.index(text.lower()[:3]) + 1
-
-
-def _parse_hour(fields: dict[str, str | None]) -> int:
-    if fields.get("h") is None:
-        return int(fields.get("H") or 0)
-    hour = int(fields["h"] or 0)
-    if not 1 <= hour <= 12:
-        raise ValueError(hour)
-    return hour % 12 + (12 if (fields.get("a") or "am").lower() == "pm" else 0)
-
-
-def _parse_utc_offset(text: str) -> timezone:
-    if text in ("Z", "z", "UTC", "GMT"):
-        return UTC
-    digits = text[1:].replace(":", "").ljust(4, "0")
-    minutes = int(digits[:2]) * 60 + int(digits[2:])
-    if int(digits[2:]) > 59 or minutes > 14 * 60:
-        raise ValueError(text)
-    return timezone(timedelta(minutes=-minutes if text[0] == "-" else minutes))
-
-
 @lru_cache(maxsize=64)
-def _compile_date_pattern(format_: str) -> re.Pattern[str]:
-    tokens = _PATTERN_TOKEN_REGEX.finditer(make_leading_zeros_optional(format_))
+def _compile_date_pattern(format_: str, first_year: int) -> DatePattern:
+    """Compile the pattern that Spark gets for a format."""
     try:
-        return re.compile("".join(map(_translate_pattern_token, tokens)), re.IGNORECASE)
-    except re.error:
-        raise SparkRequired(f"only Spark can read the time format {format_!r}, which repeats a field") from None
-
-
-def _translate_pattern_token(match: re.Match[str]) -> str:
-    if match["quoted"] is not None:
-        return re.escape(match["quoted"].replace("''", "'") or "'")
-    letter, count = match["letter"], len(match.group())
-    if letter is None:
-        return re.escape(match.group())
-    if letter in "yu":
-        return "(?P<y>[0-9]{2})" if count == 2 else "(?P<y>[0-9]{4})"
-    if letter == "M" and count > 2:
-        return f"(?P<M>{'|'.join(_SHORT_MONTHS if count == 3 else _MONTHS)})"
-    if letter in "MdHhms":
-        return f"(?P<{letter}>[0-9]{{{1 if count == 1 else count},2}})"
-    if letter == "S":
-        return f"(?P<S>[0-9]{{1,{count}}})"
-    if letter == "a":
-        return "(?P<a>am|pm)"
-    if letter in "Xx" and count <= 3:
-        zulu = "Z|" if letter == "X" else ""
-        minutes = {1: "(?:[0-9]{2})?", 2: "[0-9]{2}", 3: ":[0-9]{2}"}[count]
-        return f"(?P<X>{zulu}[+-][0-9]{{2}}{minutes})"
-    raise SparkRequired(f"only Spark can read {match.group()} in a time format")
+        return DatePattern(make_leading_zeros_optional(format_), replace(IMPORT_RULES, first_year=first_year))
+    except ValueError as error:
+        raise SparkRequired(f"only Spark can read the time format {format_!r}: {error}") from None
 
 
 def format_date_time(time: datetime) -> str:

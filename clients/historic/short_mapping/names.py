@@ -96,7 +96,7 @@ class ResourceIriResolver:
     mapping_source: MappingSource
 
     def resolve_iri(self, text: str) -> str:
-        """Resolve an absolute IRI, a prefixed name, or a path relative to the base.
+        """Resolve an absolute IRI with or without angle brackets, a prefixed name, or a path relative to the base.
 
         Raises:
             MappingProblem: The prefix is unknown, or the result is not an IRI.
@@ -191,6 +191,8 @@ class ResourceIriResolver:
         return ResourceIriSpec(StringTemplate(tuple(part for part in parts if part)), tuple(key))
 
     def _expand_iri(self, text: str) -> str:
+        if text.startswith("<") and text.endswith(">"):
+            return text[1:-1]
         prefix, colon, _ = text.partition(":")
         if not colon or "/" in prefix or "{" in prefix:
             return self.base_iri + text

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import re
-import zoneinfo
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -12,6 +11,7 @@ from typing import Any
 from urllib.parse import quote
 
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import MappingProblem
 from triplewire.clients.historic.execution.time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
 from triplewire.clients.historic.lexical import SOSA
@@ -322,14 +322,10 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
 
 
 def _check_zone(table: ConfigTable, key: str, zone: str) -> None:
-    if re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", zone):
-        return
     try:
-        zoneinfo.ZoneInfo(zone)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        table.add_validation_problem(
-            key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC, or an offset such as +01:00"
-        )
+        parse_zone(zone, MAX_XSD_OFFSET)
+    except ValueError as error:
+        table.add_validation_problem(key, str(error))
 
 
 def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: ResourceIriResolver) -> TimeFormat:

@@ -7,12 +7,12 @@ import re
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from itertools import permutations
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import InvalidSetting
-
-from .time_formats import DatePattern, ParsedTime, parse_iso_datetime
+from triplewire.broker.values.time_patterns import INPUT_RULES, DatePattern, describe_likely_mistake
+from triplewire.broker.values.times import ParsedTime, parse_common_datetime, parse_iso_datetime
+from triplewire.broker.values.zones import parse_zone
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -52,11 +52,9 @@ class MessageTimestampParser:
         self._patterns = _compile_patterns(f"{config_section_name}.times", config.times)
         self._has_warned_of_missing_zone = False
         try:
-            self._default_time_zone = ZoneInfo(config.zone) if config.zone else None
-        except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-            raise InvalidSetting(
-                f"{config_section_name}.zone", f"{config.zone!r} is not a time zone such as Europe/Berlin or UTC"
-            ) from error
+            self._default_time_zone = parse_zone(config.zone) if config.zone else None
+        except ValueError as error:
+            raise InvalidSetting(f"{config_section_name}.zone", str(error)) from error
 
     def convert_timestamp(self, value: object, received_at: datetime | None) -> object:
         """Convert a Unix time or a formatted date to xsd:dateTime text. Return other values unchanged.
@@ -85,6 +83,9 @@ class MessageTimestampParser:
             return self._convert_unix_time(Decimal(text))
         if self._patterns:
             raise ValueError(f"{text!r:.100} is not {self._describe_formats()}")
+        # Not beside patterns, because one of them may have the day before the month.
+        if parsed := parse_common_datetime(text, needs_time_of_day=True):
+            return self._format_in_zone(parsed, received_at)
         return text
 
     def _match_patterns(self, text: str) -> ParsedTime | None:
@@ -134,7 +135,7 @@ class MessageTimestampParser:
         except OverflowError as error:
             raise ValueError(f"{local.isoformat()} is out of range") from error
         if first > second:
-            raise ValueError(f"{local.isoformat()} does not exist in {zone.key}")
+            raise ValueError(f"{local.isoformat()} does not exist in {zone}")
         return first, second
 
 
@@ -168,7 +169,8 @@ class ReadingYearCheck:
 def format_unix_time_as_xsd_datetime(seconds: Decimal) -> str:
     """Format a non-negative number of seconds since 1970 as an xsd:dateTime in UTC, with up to nine decimals."""
     whole_seconds, fraction = divmod(seconds, 1)
-    return ParsedTime(_EPOCH + timedelta(seconds=int(whole_seconds)), fraction).format_as_xsd_datetime()
+    moment = _EPOCH + timedelta(seconds=int(whole_seconds))
+    return ParsedTime(moment, int(fraction * 10**9)).format_as_xsd_datetime()
 
 
 def _find_plausible_unit(number: int | Decimal) -> str | None:
@@ -187,13 +189,15 @@ def _compile_patterns(setting: str, formats: tuple[str, ...]) -> list[DatePatter
         if text.lower().startswith(("epoch", "unix")):
             raise InvalidSetting(setting, f"{text!r} is none of the units {', '.join(_UNITS_PER_SECOND)}")
         try:
-            patterns.append(DatePattern(text))
+            pattern = DatePattern(text, INPUT_RULES)
+            pattern.check_determines_time()
         except ValueError as error:
             # A setting that is one string has been split at its commas.
             hint = '; a pattern with a comma must be in a list, as ["MMM d, yyyy"]' if len(formats) > 1 else ""
             raise InvalidSetting(setting, f"{text!r}: {error}{hint}") from error
-        if patterns[-1].warning:
-            log.warning("%s: %r: %s", setting, text, patterns[-1].warning)
+        patterns.append(pattern)
+        if mistake := describe_likely_mistake(text, INPUT_RULES):
+            log.warning("%s: %r: %s", setting, text, mistake)
     for one, other in permutations(patterns, 2):
         if other.parse(one.example) not in {None, one.parse(one.example)}:
             raise InvalidSetting(

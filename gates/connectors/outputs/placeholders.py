@@ -12,9 +12,9 @@ from collections.abc import Callable, Collection, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import unquote
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from triplewire.broker.errors import ConfigError
+from triplewire.broker.errors import ConfigError, InvalidSetting
+from triplewire.broker.values.zones import parse_zone
 from triplewire.gates.connectors.events import term_text
 
 SparqlJsonTerm = Mapping[str, Any]  # as in SPARQL Results JSON
@@ -78,9 +78,9 @@ class TemplateParser:
             ConfigError: If the time zone is unknown.
         """
         try:
-            self._zone = ZoneInfo(zone) if zone else None
-        except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-            raise ConfigError(f"{path}.zone = {zone!r} is not a time zone such as Europe/Berlin or UTC") from error
+            self._zone = parse_zone(zone) if zone else None
+        except ValueError as error:
+            raise InvalidSetting(f"{path}.zone", str(error)) from error
         self.warnings: list[str] = []
         self._query_variables = query_variables
         self._filters: dict[str, TermFilter] = {"localname": _extract_local_name, "localtime": self._format_local_time}

@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import InvalidSetting
-from triplewire.gates.connectors.conversion.time_formats import DatePattern, parse_iso_datetime
+from triplewire.broker.values.time_patterns import INPUT_RULES, DatePattern
+from triplewire.broker.values.times import parse_iso_datetime
 from triplewire.gates.connectors.conversion.times import MessageTimestampParser
 
 TIME = "2026-12-26T15:46:40Z"
@@ -163,8 +164,8 @@ def test_times_that_strftime_writes_are_read_back(local, offset_minutes):
         "%Y%m%dT%H%M%S.%f%z": parse_iso_datetime,
         "%G-W%V-%uT%H:%M:%S,%f%z": parse_iso_datetime,
         "%Y-%jT%H:%M:%S.%f%z": parse_iso_datetime,
-        "%d %b %y %I:%M:%S.%f %p %z": DatePattern("dd MMM yy hh:mm:ss.SSSSSS a Z").parse,
-        "%Y%m%d%H%M%S%f%z": DatePattern("yyyyMMddHHmmssSSSSSSXX").parse,
+        "%d %b %y %I:%M:%S.%f %p %z": DatePattern("dd MMM yy hh:mm:ss.SSSSSS a Z", INPUT_RULES).parse,
+        "%Y%m%d%H%M%S%f%z": DatePattern("yyyyMMddHHmmssSSSSSSXX", INPUT_RULES).parse,
     }
     for directives, parse in parsers.items():
         text = parse(moment.strftime(directives)).format_as_xsd_datetime()
