@@ -87,7 +87,7 @@ def _convert(name: str, cells: Sequence[str], combination: str | None, *, is_lab
 
     if is_label:
         yield PointColumn(name, ColumnType.TEXT, convert_cells(_to_text))
-    elif name == SERIES_COLUMN or (name in {"count", "resets"} and combination != "mean"):
+    elif name == SERIES_COLUMN or (name in {"count", "resets", "ignored"} and combination != "mean"):
         yield PointColumn(name, ColumnType.COUNT, convert_cells(to_python_value))
     else:
         yield PointColumn(name, ColumnType.NUMBER, convert_cells(_to_number))

@@ -201,6 +201,8 @@ class SparqlClient(Closing):
             fill (str): `"previous"` carries the last earlier value into each interval, or into the period.
             max_hold (timedelta | str): The longest time for which a value holds, or `"none"`. The default is the
                 history's setting.
+            restarts (bool | str): For `increase`, True if the meters start again from zero, False if they are lifetime
+                totals, or `"auto"`. The default is the history's setting.
             keys (str): A SELECT. Its columns that are named like the key's variables choose the keys, and its other
                 columns label the rows.
             combine (str): How to combine the aggregates of the keys that have the same labels, such as `"sum"`.

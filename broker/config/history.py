@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from .schema import BoolOrAuto
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryConfig:
@@ -13,6 +15,7 @@ class HistoryConfig:
     time: str = ""
     max_age: str = ""
     max_hold: str = ""
+    restarts: BoolOrAuto = "auto"
     filters: bool = False
 
     @property

@@ -11,7 +11,7 @@ import difflib
 import math
 from collections.abc import Callable, Collection
 from dataclasses import fields, is_dataclass
-from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_origin
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.redaction import redact_url
@@ -20,7 +20,15 @@ from .problems import ProblemCollector
 
 T = TypeVar("T")
 
-_TYPE_DESCRIPTIONS = {int: "a whole number", float: "a number", bool: "true or false", str: "a string"}
+BoolOrAuto = bool | Literal["auto"]
+
+_TYPE_DESCRIPTIONS = {
+    int: "a whole number",
+    float: "a number",
+    bool: "true or false",
+    BoolOrAuto: 'true, false or "auto"',
+    str: "a string",
+}
 _BOOLEANS_BY_TEXT = {"true": True, "false": False}
 
 
@@ -133,9 +141,12 @@ def _convert_setting_value(field_type: Any, value: Any, path: str) -> Any:
 
 
 def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
-    if type(value) is field_type or (field_type is float and type(value) is int):
+    if field_type == BoolOrAuto:
+        if (word := str(value).strip().lower()) in {"auto", *_BOOLEANS_BY_TEXT}:
+            return _BOOLEANS_BY_TEXT.get(word, word)
+    elif type(value) is field_type or (field_type is float and type(value) is int):
         return field_type(value)
-    if isinstance(value, str):
+    elif isinstance(value, str):
         with contextlib.suppress(KeyError, ValueError):
             return _BOOLEANS_BY_TEXT[value.strip().lower()] if field_type is bool else field_type(value.strip())
     if field_type is str:

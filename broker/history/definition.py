@@ -30,6 +30,7 @@ class HistoryDefinition:
     Attributes:
         key_indexes: The positions of the key variables in a row of the query.
         key_columns: The names of the key's columns in responses.
+        restarts: Whether the meters start again from zero, or None if their readings must show it.
         graphs: The graphs that the query reads, or None if it may read any.
         fingerprint: A text made of all settings that decide which points are recorded. The history's file stores it,
             and is reconciled if its meaning changes.
@@ -71,6 +72,7 @@ class HistoryDefinition:
         self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
         if settings.max_hold and not settings.time:
             raise self._invalid("max_hold", "it needs `time`, because otherwise a repeated value gives no point")
+        self.restarts = None if settings.restarts == "auto" else settings.restarts
         self.graphs = analysis.list_graphs()
         sparql = config.sparql
         self.fingerprint = json.dumps(

@@ -12,15 +12,19 @@ AGGREGATES: Final = {
     "sum": "the sum of the numbers",
     "first": "the first number",
     "last": "the last number",
-    "increase": "the growth of a meter, across resets and without dropouts",
+    "increase": "the growth of a meter, across resets and without dropouts or spikes",
     "difference": "the net change of a meter that can run backward",
     "resets": "the number of resets that increase assumes",
+    "ignored": "the number of readings that increase ignores as dropouts or spikes",
     "weighted_mean": "the mean by how long each value held, with booleans as 0 and 1",
 }
 DEFAULT_AGGREGATES: Final = ("count", "min", "max", "mean")
 # The ways to combine the aggregates of several series.
 COMBINATIONS: Final = ("sum", "mean", "min", "max")
+# The values of the parameter `restarts`. None leaves it to the readings to show whether a meter restarts.
+RESTARTS: Final = {"true": True, "false": False, "auto": None}
 # The column with the number of combined series.
 SERIES_COLUMN: Final = "series"
-# A label cannot have one of these names, nor that of a selected aggregate. Labels had two of the names first.
-RESERVED_COLUMNS: Final = frozenset({"time", "value", "text", SERIES_COLUMN, *AGGREGATES}) - {"difference", "resets"}
+# A label cannot have one of these names, nor that of a selected aggregate. Labels had three of the names first.
+_EARLIER_LABELS = {"difference", "resets", "ignored"}
+RESERVED_COLUMNS: Final = frozenset({"time", "value", "text", SERIES_COLUMN, *AGGREGATES}) - _EARLIER_LABELS

@@ -6,17 +6,17 @@ import io
 import sys
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import islice
 from typing import IO, Any, cast
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import click
 from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_results
 
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.values.durations import Duration, parse_duration
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
+from triplewire.broker.values.zones import parse_zone
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
 from triplewire.broker.wire.serializers import write_results
@@ -94,6 +94,11 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     "--max-hold", metavar="DURATION", help="Let a value hold at most this long, such as 2h, or none.  [the history's]"
 )
 @click.option(
+    "--restarts",
+    type=click.Choice(list(RESTARTS)),
+    help="For increase: true for counters that start again from zero, false for lifetime totals.  [the history's]",
+)
+@click.option(
     "--keys",
     metavar="SELECT",
     help="Select the keys in this query's columns that are named like the key's variables. Other columns are labels.",
@@ -148,9 +153,9 @@ def points(
             options = cast("PointOptions", selection | {"on_missing": missing_periods.extend})
             pages = client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options)
             if selection["timezone"] and (local_times or format_ is None):
-                pages = (_convert_times(page, ZoneInfo(selection["timezone"])) for page in pages)
+                pages = (_convert_times(page, parse_zone(selection["timezone"])) for page in pages)
             _print_points(client, pages, format_)
-        except (ValueError, ZoneInfoNotFoundError) as error:
+        except ValueError as error:
             raise click.UsageError(str(error)) from error
     if missing_periods:
         sys.stdout.flush()
@@ -175,7 +180,7 @@ def _print_histories(histories: list[History], format_: str | None) -> None:
     write_results(_parse_solutions(io.BytesIO(document.encode()), "json"), sys.stdout.buffer, _FORMATS[format_])
 
 
-def _convert_times(page: bytes, zone: ZoneInfo) -> bytes:
+def _convert_times(page: bytes, zone: tzinfo) -> bytes:
     """Rewrite the column `time` of a page of TSV results with the offsets of a zone."""
     header, *lines = page.splitlines(keepends=True)
     column = header.split().index(b"?time")

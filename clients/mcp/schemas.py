@@ -210,6 +210,11 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
                 },
                 "fill": _string_schema("Carry the last earlier value into each interval.", enum=["previous"]),
                 "max_hold": _string_schema("The longest time for which a value holds, such as 2h, or none."),
+                "restarts": {
+                    "type": "boolean",
+                    "description": "For increase: true for counters that start again from zero, such as today's rain, "
+                    "and false for lifetime totals.",
+                },
                 "combine": _string_schema(
                     "Combine the aggregates of the keys that have the same labels.", enum=list(COMBINATIONS)
                 ),

@@ -170,6 +170,8 @@ class McpTools:
         parameters = {name: str(value) for name, value in arguments.items() if name not in {"history", "limit"}}
         if "aggregates" in arguments:
             parameters["aggregates"] = ",".join(arguments["aggregates"])
+        if "restarts" in arguments:
+            parameters["restarts"] = parameters["restarts"].lower()
         if "keys" in arguments:  # this adds the profile's prefixes, if there is a profile
             parameters["keys"] = self._request_builder.build_query(arguments["keys"]).operation.sparql
         url = f"{self._request_builder.histories_url}/{arguments['history']}"

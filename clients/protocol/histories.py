@@ -94,6 +94,7 @@ class PointOptions(TypedDict, total=False):
     aggregates: Iterable[str] | str | None
     fill: str | None
     max_hold: timedelta | str | None
+    restarts: bool | str | None
     keys: str | None
     combine: str | None
     order: str | None
@@ -224,6 +225,8 @@ def format_time_options(options: Mapping[str, object]) -> Iterator[tuple[str, st
 def _format_aggregation_options(options: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if (aggregates := options.get("aggregates")) is not None:
         yield "aggregates", aggregates if isinstance(aggregates, str) else ",".join(aggregates)
+    if (restarts := options.get("restarts")) is not None:
+        yield "restarts", str(restarts).lower()
     for name in ("align", "fill", "keys", "combine", "order"):
         if options.get(name) is not None:
             yield name, options[name]

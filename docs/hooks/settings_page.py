@@ -12,6 +12,7 @@ from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.old_names import RENAMED_SETTINGS
+from triplewire.broker.config.schema import BoolOrAuto
 from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
 
 if TYPE_CHECKING:
@@ -137,6 +138,8 @@ def _describe_setting_type(setting: DocumentedSetting) -> str:
 
 
 def _describe_type(annotation: Any) -> str:
+    if annotation == BoolOrAuto:
+        return 'true, false or `"auto"`'
     if annotation in _TYPE_NAMES:
         return _TYPE_NAMES[annotation]
     if typing.get_origin(annotation) is tuple:

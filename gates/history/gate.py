@@ -80,7 +80,8 @@ class HistoryGate:
     async def _read_history(
         self, history: History, parameters: UrlParameters, request: HttpRequest
     ) -> UnencodedHttpReply:
-        selection = parse_selection(parameters, history.definition.key_variables, history.definition.max_hold_us)
+        definition = history.definition
+        selection = parse_selection(parameters, definition.key_variables, definition.max_hold_us, definition.restarts)
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
         if (sparql := parameters.get_single("keys")) is not None:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, timedelta, timezone, tzinfo
+from datetime import UTC, tzinfo
 from itertools import product
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
@@ -21,7 +20,8 @@ from triplewire.broker.history.read.intervals import (
 from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
+from triplewire.broker.values.zones import ZONE_DESCRIPTION, parse_zone
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.parameters import UrlParameters
 
@@ -39,7 +39,6 @@ _LOOKING_BACK_AGGREGATES = METER_AGGREGATES | {"weighted_mean"}
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
 # In a URL, a + that is not escaped stands for a space. So a space before an offset without a sign is its plus sign.
 _SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
-_OFFSET_PATTERN = re.compile(r"([ +-])([01][0-9]|2[0-3]):([0-5][0-9])")
 _MAX_DURATION_CHARS = 40
 _MAX_LAST_COUNT = 10**9
 
@@ -55,9 +54,12 @@ def choose_format(parameters: UrlParameters, accept: str | None) -> ResponseForm
 
 
 def parse_selection(
-    parameters: UrlParameters, key_variables: Sequence[str], max_hold_us: int | None = None
+    parameters: UrlParameters,
+    key_variables: Sequence[str],
+    max_hold_us: int | None = None,
+    restarts: bool | None = None,
 ) -> Selection:
-    """Parse the parameters of a read, given the variables of the history's key and its own `max_hold`."""
+    """Parse the parameters of a read, given the variables of the history's key and the defaults in its settings."""
     for first, second in _CONFLICTS:
         if first in parameters and second in parameters:
             raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
@@ -71,6 +73,8 @@ def parse_selection(
         end_us = _parse_time(parameters, "at", zone, MAX_TIME_US) + 1
         last_count = 1
     intervals = _parse_intervals(parameters, zone)
+    if (choice := _parse_choice(parameters, "restarts", list(RESTARTS))) is not None:
+        restarts = RESTARTS[choice]
     selection = Selection(
         key_terms=_parse_keys(parameters, key_variables),
         start_us=start_us,
@@ -80,6 +84,7 @@ def parse_selection(
         intervals=intervals,
         fill=_parse_choice(parameters, "fill", ["previous"]) is not None,
         max_hold_us=_parse_max_hold(parameters.get_single("max_hold"), max_hold_us),
+        restarts=restarts,
         combination=_parse_choice(parameters, "combine", COMBINATIONS),
         is_ordered_by_time=_parse_choice(parameters, "order", ["key", "time"]) == "time",
         limit=_parse_count(parameters, "limit", MAX_ROWS),
@@ -102,8 +107,8 @@ def _check_selection(selection: Selection) -> None:
         or (selection.aggregates and selection.intervals is None)
     ):
         raise MalformedRequest(
-            "the parameter after excludes fill, combine, increase, difference, resets, weighted_mean, and aggregates "
-            "without every; repeat the request with the start of the last interval as from"
+            "the parameter after excludes fill, combine, increase, difference, resets, ignored, weighted_mean, and "
+            "aggregates without every; repeat the request with the start of the last interval as from"
         )
 
 
@@ -149,13 +154,12 @@ def _parse_term(name: str, text: str) -> KeyTerm:
 
 
 def _parse_zone(name: str | None) -> tzinfo:
-    if match := _OFFSET_PATTERN.fullmatch(name or ""):
-        offset = timedelta(hours=int(match[2]), minutes=int(match[3]))
-        return timezone(-offset if match[1] == "-" else offset)
+    if name is None:
+        return UTC
     try:
-        return UTC if name in {None, "UTC"} else ZoneInfo(name or "")
-    except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-        raise _invalid("timezone", name, "a zone such as Europe/Rome, or an offset such as +01:00") from error
+        return parse_zone(re.sub("^ ", "+", name))  # in a URL, a + that is not escaped stands for a space
+    except ValueError as error:
+        raise _invalid("timezone", name, ZONE_DESCRIPTION) from error
 
 
 def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: int) -> int:

@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from triplewire.broker.history.points import MIN_TIME_US
 
 from .intervals import Intervals
-from .meter_steps import Steps, read_steps
+from .meter_steps import Steps, read_judged_steps, read_plain_steps
 from .meter_summaries import METER_AGGREGATES, merge_summaries, summarize_steps
 from .reading import HistorySnapshot, Selection
 from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
 from .summaries import KnownTime, SeriesScan, Summary
 
 _MAX_CLOCK_SKEW_US = 300 * 10**6
+_JUDGED_AGGREGATES = METER_AGGREGATES - {"difference"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +43,12 @@ class Aggregation:
         )
 
     def _read_steps(self, series_range: tuple[int, int, int]) -> Iterator[Steps]:
-        names, fill = self.selection.aggregates, self.selection.fill
-        judges_falls = "increase" in names or "resets" in names
-        for steps in read_steps(self.snapshot.numbers, series_range, judges_falls=judges_falls, fill=fill):
+        reader, selection = self.snapshot.numbers, self.selection
+        if _JUDGED_AGGREGATES.isdisjoint(selection.aggregates):
+            batches = read_plain_steps(reader, series_range)
+        else:
+            batches = read_judged_steps(reader, series_range, restarts=selection.restarts, fill=selection.fill)
+        for steps in batches:
             self.snapshot.check_deadline()
             steps.ignore_fall_across(self.now_us + _MAX_CLOCK_SKEW_US)
             yield steps

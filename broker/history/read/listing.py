@@ -32,6 +32,7 @@ def describe_history(history: History, terms: Sequence[KeyTerm], deadline: ReadD
         "max_age": definition.settings.max_age or None,
         "max_hold": definition.settings.max_hold or None,
         "max_hold_s": definition.max_hold_us and definition.max_hold_us / 10**6,
+        "restarts": definition.restarts,
     }
     with open_snapshot(history, deadline) as snapshot:
         description["missing"] = [

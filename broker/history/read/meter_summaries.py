@@ -6,7 +6,7 @@ A step belongs to the interval that has its last microsecond. So a reading at mi
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from math import floor, log10
 
@@ -16,7 +16,7 @@ from .intervals import Intervals
 from .meter_steps import Steps
 from .summaries import Summary
 
-METER_AGGREGATES = frozenset({"increase", "difference", "resets"})
+METER_AGGREGATES = frozenset({"increase", "difference", "resets", "ignored"})
 _SIGNIFICANT_DIGITS = 14
 _NO_ROW = (MAX_TIME_US, Summary())
 
@@ -53,10 +53,11 @@ def summarize_steps(
 
 def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], shared_until_us: int) -> None:
     """Add the steps between two times to a row. `first` is the index of the first step that ends after the start."""
-    times, numbers, increases, differences, resets = steps
+    times, numbers, increases, differences, resets, ignored = steps
     start_us, end_us = bounds
     end = bisect_right(times, end_us, first)
-    row.resets = sum(resets[first:end], row.resets or 0)
+    row.resets = (row.resets or 0) + (bisect_left(resets, end) - bisect_left(resets, first) if resets else 0)
+    row.ignored = (row.ignored or 0) + (bisect_left(ignored, end) - bisect_left(ignored, first) if ignored else 0)
     cut_steps = []
     if times[first - 1] < start_us and times[first] <= shared_until_us:
         cut_steps.append(first)
@@ -99,9 +100,10 @@ def merge_summaries(
             row.increase = meter.increase
             row.difference = meter.difference
             row.resets = meter.resets
+            row.ignored = meter.ignored
         if row.resets is None and assumes_no_use and (meter_us == time_us or row.sum is not None):
             row.increase = row.difference = 0.0
-            row.resets = 0
+            row.resets = row.ignored = 0
         yield time_us, row
         if meter_us == time_us:
             meter_us, meter = next(meter_rows, _NO_ROW)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 import sqlite3
+from collections.abc import Iterable
 from typing import TypeAlias
 
 from triplewire.broker.history.points import MIN_TIME_US
@@ -18,8 +19,17 @@ _QUOTED_NUMBER_PATTERN = re.compile(r'"([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?
 QUOTED_NUMBERS_END = '":'
 _NUMBER_SQL = f"coalesce(number, CASE WHEN text < '{QUOTED_NUMBERS_END}' THEN parse_quoted_number(text) END)"
 _READINGS_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading NOT NULL ORDER BY time"
-_LAST_NONZERO_SQL = f"SELECT reading FROM ({_READINGS_SQL} DESC LIMIT ?) WHERE reading != 0 LIMIT ?"  # noqa: S608
-_GREATER_SQL = f"SELECT 1 FROM ({_LAST_NONZERO_SQL}) WHERE reading > ? LIMIT 1"  # noqa: S608
+_CHANGES_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading != ? ORDER BY time"
+_GREATER_SQL = f"""
+SELECT 1 FROM (
+    SELECT {_NUMBER_SQL} AS reading FROM merged_points
+    WHERE series = :series AND time < :end AND reading != 0 AND time >= coalesce((
+        SELECT time FROM merged_points WHERE series = :series AND time < :since AND {_NUMBER_SQL} NOT NULL
+        ORDER BY time DESC LIMIT 1
+    ), :since)
+    ORDER BY time DESC LIMIT :count
+) WHERE reading > :number LIMIT 1
+"""  # noqa: S608 - only constants are inserted
 _QUOTED_SQL = f"SELECT 1 {IN_RANGE_SQL} AND text < '{QUOTED_NUMBERS_END}' AND parse_quoted_number(text) NOT NULL"
 
 
@@ -32,6 +42,13 @@ def parse_quoted_number(text: str | None) -> float | None:
 def read_number(point: Point) -> float | None:
     """Return the number that a point counts as, if any."""
     return parse_quoted_number(point[3]) if point[2] is None else point[2]
+
+
+def _find_change(points: Iterable[Point], number: float) -> Reading | None:
+    for point in points:
+        if (other := read_number(point)) is not None and other != number:
+            return point[0], other
+    return None
 
 
 class NumberReader:
@@ -55,16 +72,30 @@ class NumberReader:
         arguments = (series_id, MIN_TIME_US, end_us, count - len(readings))
         return self._execute(f"{_READINGS_SQL} DESC LIMIT ?", arguments).fetchall()[::-1] + readings
 
-    def may_follow_greater(self, series_id: int, reading: Reading, count: int, count_with_zeros: int) -> bool:
+    def may_follow_greater(self, series_id: int, reading: Reading, since_us: int, count: int) -> bool:
         """Return False only if no reading shortly before `reading` has a greater number.
 
-        The search covers at least `count` readings that are not zero, or else `count_with_zeros` readings.
+        The search covers `count` readings other than zero, but ends with the last reading before `since_us`.
         """
         end_us, limit = reading
         if limit < 0 or any(number > limit for _, number in self._list_unmerged(series_id, MIN_TIME_US, end_us)):
             return True
-        arguments = (series_id, MIN_TIME_US, end_us, count_with_zeros, count, limit)
+        arguments = {"series": series_id, "since": since_us, "end": end_us, "count": count, "number": limit}
         return bool(self._execute(_GREATER_SQL, arguments).fetchall())
+
+    def find_change_before(self, series_id: int, reading: Reading) -> Reading | None:
+        """Return the newest reading before `reading` that has another number, if there is one."""
+        time_us, number = reading
+        if change := _find_change(reversed(self._points.list_unmerged(series_id, MIN_TIME_US, time_us)), number):
+            return change
+        changes = self._execute(f"{_CHANGES_SQL} DESC LIMIT 1", (series_id, MIN_TIME_US, time_us, number)).fetchall()
+        return changes[0] if changes else None
+
+    def find_change_after(self, series_id: int, reading: Reading, end_us: int) -> Reading | None:
+        """Return the oldest reading between `reading` and `end_us` that has another number, if there is one."""
+        time_us, number = reading
+        changes = self._execute(f"{_CHANGES_SQL} LIMIT 1", (series_id, time_us + 1, end_us, number)).fetchall()
+        return changes[0] if changes else _find_change(self._points.list_unmerged(series_id, time_us, end_us), number)
 
     def has_quoted_number(self, series_id: int, start_us: int, end_us: int) -> bool:
         """Check whether a range has a string that counts as a number."""

@@ -55,6 +55,7 @@ class Selection:
         intervals: The intervals to aggregate over, or None for the whole range.
         fill: Carry the last earlier value into each interval, or into the range of single points.
         max_hold_us: The longest time for which a value holds, or None if it holds until the next point.
+        restarts: Whether the meters start again from zero, or None if their readings must show it.
         combination: The way to combine the series with the same labels, or None to leave them apart.
         is_ordered_by_time: Order the rows by time first, and not by key.
         limit: The size of a page. Without it, too many rows are an error.
@@ -70,6 +71,7 @@ class Selection:
     intervals: Intervals | None = None
     fill: bool = False
     max_hold_us: int | None = None
+    restarts: bool | None = None
     combination: str | None = None
     is_ordered_by_time: bool = False
     limit: int | None = None

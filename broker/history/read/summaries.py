@@ -39,6 +39,7 @@ class Summary:
     increase: float | None = None
     difference: float | None = None
     resets: int | None = None
+    ignored: int | None = None
 
 
 class KnownTime:

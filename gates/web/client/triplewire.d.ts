@@ -190,6 +190,8 @@ export interface PointOptions {
   fill?: "previous";
   /** The longest time for which a value holds: milliseconds, a duration, or "none". The default is the history's. */
   maxHold?: number | string;
+  /** For `increase`: whether the meters start again from zero, unlike lifetime totals. The default is the history's. */
+  restarts?: boolean | "auto";
   /** A SELECT. Its columns that are named like the key's variables choose the keys, and the others label the rows. */
   keys?: string;
   /** Combine the aggregates of the keys that have the same labels. */

@@ -51,10 +51,10 @@ def test_weighted_mean_weighs_a_short_peak_by_its_duration(broker):
 
 
 def test_increase_continues_across_texts_corrections_and_resets(broker):
-    values = [100, '"error"', 110, 108, 3]
+    values = [100, '"error"', 110, 108, 109, 3]
     observe(broker, *(("meter", hour(number), value) for number, value in enumerate(values)))
     rows = read(broker, "meter", aggregates="increase", every="1h", from_=hour(1))
-    assert rows == [(hour(1), "10"), (hour(2), "-2"), (hour(3), "3"), (hour(4), "0")]
+    assert rows == [(hour(1), "10"), (hour(2), "-2"), (hour(3), "1"), (hour(4), "3"), (hour(5), "0")]
 
 
 def test_value_holds_until_now_and_not_in_the_future(broker):

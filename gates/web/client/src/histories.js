@@ -16,6 +16,7 @@ const POINT_OPTIONS = [
   "aggregates",
   "fill",
   "maxHold",
+  "restarts",
   "keys",
   "combine",
   "order",

@@ -1,6 +1,6 @@
 // The fields of the tile dialog that choose how a tile aggregates and draws a history.
 
-import { AGGREGATES, COMBINATIONS, WHOLE_RANGE } from "../history/aggregates.js";
+import { AGGREGATES, COMBINATIONS, JUDGED_AGGREGATES, WHOLE_RANGE } from "../history/aggregates.js";
 import { CALENDAR_INTERVALS } from "../history/calendar_intervals.js";
 import { dropdown, field } from "../ui/controls.js";
 
@@ -10,8 +10,13 @@ const DRAWINGS = [
   ["bar", "Bars"],
   ["number", "Number with trend"],
 ];
+const METERS = [
+  ["", "As in the history"],
+  ["true", "Restarts from zero"],
+  ["false", "Lifetime total"],
+];
 
-/** Fields for a tile's view, and for the members `aggregate`, `every` and `combine` of its history. */
+/** Fields for a tile's view, and for the members `aggregate`, `every`, `combine` and `restarts` of its history. */
 export class AggregateFields {
   /** @param onCombine Called when the user chooses a way to combine the keys. */
   constructor({ history = {}, view, options }, onCombine) {
@@ -27,11 +32,20 @@ export class AggregateFields {
     const change = () => this.combine.value && onCombine();
     this.combine = dropdown([["", "Keep separate"], ...COMBINATIONS], history.combine, { on: { change } });
     this.drawingField = field("Draw as", this.drawing);
+    this.restarts = dropdown(METERS, history.restarts?.toString());
+    this.meterField = field("Meter", this.restarts);
+    this.aggregate.addEventListener("change", () => this.showMeterField());
+    this.showMeterField();
     this.fields = [
       field("Aggregate", this.aggregate),
       field("Interval", this.every),
       field("Combine keys", this.combine),
+      this.meterField,
     ];
+  }
+
+  showMeterField() {
+    this.meterField.hidden = !JUDGED_AGGREGATES.includes(this.aggregate.value);
   }
 
   /** Give a new number the whole range, and a new chart automatic intervals, unless the user has chosen a length. */
@@ -43,8 +57,9 @@ export class AggregateFields {
   /** Return the `history`, `view` and `options` of a tile, with only the members that these fields set. */
   read() {
     const [aggregate, every, combine] = [this.aggregate, this.every, this.combine].map(({ value }) => value || null);
+    const restarts = this.meterField.hidden || !this.restarts.value ? null : this.restarts.value === "true";
     return {
-      history: { aggregate, every, combine },
+      history: { aggregate, every, combine, restarts },
       view: this.drawing.value === "number" ? "number" : "chart",
       options: this.drawing.value === "bar" ? { type: "bar" } : {},
     };

@@ -69,7 +69,7 @@ export class HistoryView {
 
   createForm() {
     const { historyFields, aggregateFields } = this;
-    const [aggregateField, intervalField, combineField] = aggregateFields.fields;
+    const [aggregateField, intervalField, combineField, meterField] = aggregateFields.fields;
     const openDialog = () => choosePeriod(historyFields.range.value, range => this.showRange(range));
     return el(
       "div",
@@ -79,6 +79,7 @@ export class HistoryView {
         { class: "history-choices" },
         el("div", { class: "range-choice" }, historyFields.rangeField, button("Period…", openDialog)),
         aggregateField,
+        meterField,
         intervalField,
         field("Group by", this.groupSelect),
         combineField,

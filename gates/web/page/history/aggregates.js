@@ -10,6 +10,7 @@ export const AGGREGATES = new Map([
   ["increase", "Increase"],
   ["difference", "Difference"],
   ["resets", "Number of resets"],
+  ["ignored", "Number of ignored readings"],
   ["count", "Number of points"],
   ["first", "First value"],
   ["last", "Last value"],
@@ -27,8 +28,10 @@ export const COMBINATIONS = new Map([
 export const WHOLE_RANGE = "range";
 /** The aggregates for which a reading counts until the next one. */
 export const HELD_AGGREGATES = ["weighted_mean", "last"];
+/** The aggregates that depend on whether a meter restarts. */
+export const JUDGED_AGGREGATES = ["increase", "resets", "ignored"];
 /** The aggregates that compare a meter's successive readings. */
-export const METER_AGGREGATES = ["increase", "difference", "resets"];
+export const METER_AGGREGATES = ["difference", ...JUDGED_AGGREGATES];
 /** The aggregates that grow with the length of their interval. */
 export const ADDITIVE_AGGREGATES = ["sum", "count", ...METER_AGGREGATES];
 

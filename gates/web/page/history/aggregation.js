@@ -141,6 +141,7 @@ export class Aggregation {
       fill: isFilled ? "previous" : null,
       max_hold: this.isMeter && history.time ? METER_MAX_HOLD : null,
       combine: selection.combine,
+      restarts: selection.restarts?.toString(),
     };
     this.recency = new Recency(history, keyParameters, this.limits[1], this.isMeter);
     await this.recency.load(signal);

@@ -1,4 +1,4 @@
-"""`increase`, `difference` and `resets`: examples, and seeded meters whose true use is known."""
+"""The aggregates of meters: examples, and seeded meters whose true use is known."""
 
 from __future__ import annotations
 
@@ -58,6 +58,11 @@ EXAMPLES = {
     "daily counter": ([*range(1, 25)] * 3, 71, 2),
     "daily counter with three readings": ([8, 16, 24] * 3, 64, 2),
     "rain of each day": ([0, 1, 2, 2, 0, 0, 1, 1, 0, 1, 2, 3], 6, 2),
+    "spike": ([41.0, 41.1, 41_100, 41.2, 41.3], 0.3, 0),
+    "spike of an idle meter": ([41, 65535, 41, 65535, 41], 0, 0),
+    "spike with a reading halfway down": ([41, 42, 65535, 30000, 43], 2, 0),
+    "used meter that stands idle": ([900, 901, 902, *[412] * 90, 413, 414], 4, 1),
+    "shower, dry day and downpour": ([0, 0.3, 0.6, 0.9, *[0] * 33, 2.4, 5.1, 8.7], 9.6, 1),
     "strings": (['"100"', '"unavailable"', '"0"', '"102.5"'], 2.5, 0),
 }
 
@@ -69,6 +74,25 @@ def test_fall_is_judged_by_what_follows(broker, values, increase, resets):
     assert meter.read("resets") == [resets]
     cut = hour(len(values) - 1.5)
     assert sum(meter.read(to=cut) + meter.read(from_=cut)) == pytest.approx(increase)
+
+
+@pytest.mark.parametrize(
+    ("values", "restarts", "increase", "resets", "ignored"),
+    [
+        ([0, 400, 400, 400] * 3, "auto", 400, 0, 2),
+        ([0, 400, 400, 400] * 3, "true", 1200, 2, 0),
+        ([*range(1, 25), 0, 25], "true", 24, 0, 1),
+        ([*range(1, 25)] * 2, "auto", 47, 1, 0),
+        ([*range(1, 25)] * 2, "false", 23, 0, 23),
+        ([1000, 1300, 1450, 120], "false", 570, 1, 0),
+        ([41, 42, 65535, 65535, 43], "true", 2, 0, 2),
+    ],
+)
+def test_restarts_declares_the_kind_of_meter(broker, values, restarts, increase, resets, ignored):  # noqa: PLR0917
+    meter = Meter(broker, enumerate(values))
+    for aggregate, expected in (("increase", increase), ("resets", resets), ("ignored", ignored)):
+        assert meter.read(aggregate, restarts=restarts) == [expected]
+        assert sum(meter.read(aggregate, restarts=restarts, every="2h")) == expected
 
 
 @pytest.mark.parametrize("newest", [1050, 1500])
@@ -156,16 +180,17 @@ def check_true_use(broker, seed):
 
 
 def check_parts_add_up(broker, seed):
-    """Cut arbitrary readings at arbitrary times. Every tenth series is longer than a batch."""
+    """Cut arbitrary readings at arbitrary times. Every tenth series ends in the future."""
     rng, values = Random(seed), [1000]
-    while len(values) < (6000 if seed % 10 == 9 else 900):
+    while len(values) < 900:
         level, length = values[-1], rng.choice([1, 2, 5, 30, 199, 200, 201])
         dip = [rng.choice([0, level // 2, level - 1])] * length + [level + 1]
         rise = accumulate(rng.choices(range(9), k=length), initial=rng.choice([level, level, level // 2, 0]))
         values += rng.choice([dip, rise, rng.choices(range(level + 1), k=3)])
-    meter = Meter(broker, enumerate(values))
+    meter = Meter(broker, [*enumerate(values), *([(10**6, 500)] if seed % 10 == 9 else [])])
     cuts = [0, *sorted(rng.sample(range(1, len(values) - 1), 6)), len(values) - 1]
-    parameters = {"aggregate": rng.choice(["increase", "increase", "resets"])} | rng.choice([{}, {"fill": "previous"}])
+    parameters = rng.choice([{}, {"fill": "previous"}]) | rng.choice([{}, {"restarts": "true"}, {"restarts": "false"}])
+    parameters["aggregate"] = rng.choice(["increase", "increase", "resets", "ignored"])
     hours = meter.read(every="1h", to=hour(cuts[-1]), **parameters)
     for start, end in pairwise(cuts):
         part = meter.read(from_=hour(start), to=hour(end), **parameters)

@@ -1,7 +1,8 @@
 """A seeded comparison of all aggregates, intervals and combinations with pandas.
 
 All times are multiples of a quarter of an hour. So pandas can expand each series to a row for each quarter, in which a
-mean by time is a plain mean. `test_meter_steps.py` covers `increase` and `resets`, which are summed like `difference`.
+mean by time is a plain mean. `test_meter_steps.py` covers the aggregates that judge falls, and are summed like
+`difference`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ INTERVALS = [None, "45m", "PT1H", "7h", "1d", "P2D", "P1W", "P14D", "P1M", "P3M"
 FLOORS = {"meter": [1], "reading": [1, 2], "switch": [2], "mixed": [2, 3], "sparse": [3]}
 KEYS_QUERY = f"SELECT ?s ?floor {{ ?s <{EX}in> ?zone ; <{EX}floor> ?floor ; <{EX}tag> ?tag VALUES ?zone {{ '%s' }} }}"
 REMOVED = None
-NAMES = [name for name in AGGREGATES if name not in {"increase", "resets"}]
+NAMES = [name for name in AGGREGATES if name not in {"increase", "resets", "ignored"}]
 
 
 @cache
