@@ -133,7 +133,7 @@ class ReaderProcessLoop:
                 result = run_translated_query(self._ensure_store_open(), text, options)
                 format_ = writer.negotiate_format(detect_query_form(result))
                 if format_ is not None:
-                    write_results(result, writer, format_)
+                    write_results(result, writer, format_, options.get("prefixes"))
                     writer.send((wire.END_OF_RESULTS_FRAME, b""))
                 return
             except MemoryError:

@@ -41,7 +41,8 @@ _MAX_PLANNING_COST_FACTOR = 4  # in units of one group with limits.joins pattern
 _MIN_JOINS_FOR_COST_LIMIT = 32  # a lower limits.joins restricts each scope, not the sum of many small scopes
 # Filter tokens times the UNION branches that they are copied to: about 1 s.
 _MAX_FILTER_TOKENS_ACROSS_UNIONS = 1_000_000
-JENA_EXTENSION_IRI_SUBSTRINGS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
+JENA_EXTENSION_IRI_SUBSTRINGS = ("x-arq:", "/ARQ/", "apache.org/text#")  # each IRI below contains one of these
+_JENA_TEXT_NAMESPACE = "http://jena.apache.org/text#"
 _ERROR_ADVICE_BY_JENA_IRI = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
     "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
@@ -430,3 +431,23 @@ def reject_jena_extensions(sparql: str) -> None:
     for name, advice in _ERROR_ADVICE_BY_JENA_IRI.items():
         if f"<{name}" in sparql:
             raise UnsupportedOperation(f"<{name}> means something to Jena only: {advice}")
+    if _uses_jena_text_search(sparql):
+        raise UnsupportedOperation(
+            f"<{_JENA_TEXT_NAMESPACE}query> means something to Jena only: there is no full-text search; "
+            "use FILTER with CONTAINS or REGEX"
+        )
+
+
+def _uses_jena_text_search(sparql: str) -> bool:
+    """Return whether a text has `text:query`. Some programs declare that prefix in every query, and do not use it."""
+    if f"<{_JENA_TEXT_NAMESPACE}" not in sparql:
+        return False
+    spellings = {f"<{_JENA_TEXT_NAMESPACE}query>"}
+    previous_text = ""
+    for token in tokens(sparql):
+        if token.text in spellings:
+            return True
+        if token.text == f"<{_JENA_TEXT_NAMESPACE}>" and previous_text.endswith(":"):
+            spellings.add(f"{previous_text}query")
+        previous_text = token.text
+    return False

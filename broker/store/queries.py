@@ -165,4 +165,4 @@ class QueryRunner:
         format_ = choose_format(form)
         sink.start(form, format_)
         with translate_query_errors(validated):
-            write_results(result, sink, format_.oxigraph_format)
+            write_results(result, sink, format_.oxigraph_format, validated.prefixes)

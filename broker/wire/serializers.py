@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import io
 import re
+from collections.abc import Mapping
+from itertools import chain, islice
 from typing import IO, Protocol, cast
 
 from pyoxigraph import (
@@ -24,8 +26,13 @@ from pyoxigraph import (
     RdfFormat,
     Triple,
     parse_query_results,
+    serialize,
 )
 
+from triplewire.broker.sparql.prologue import is_valid_prefix_name
+
+PREFIXED_FORMATS = (RdfFormat.TURTLE, RdfFormat.TRIG)
+_TRIPLES_FOR_PREFIXES = 1000
 _XML_FORMATS = (QueryResultsFormat.XML, RdfFormat.RDF_XML)
 _CSV_SPECIAL_PATTERN = re.compile(r'[",\r\n]')
 _CSV_CHUNK_CHARS = 8192
@@ -54,14 +61,34 @@ def keep_carriage_returns(sink: _Sink, format_: QueryResultsFormat | RdfFormat) 
 
 
 def write_results(
-    results: QuerySolutions | QueryBoolean | QueryTriples, sink: _Sink, format_: QueryResultsFormat | RdfFormat
+    results: QuerySolutions | QueryBoolean | QueryTriples,
+    sink: _Sink,
+    format_: QueryResultsFormat | RdfFormat,
+    prefixes: Mapping[str, str] | None = None,
 ) -> None:
-    """Serialize the results of a query into a sink, in a format for the query's form."""
+    """Serialize the results of a query into a sink, in a format for the query's form.
+
+    Turtle and TriG declare those of `prefixes` that the first triples use.
+    """
     file = keep_carriage_returns(sink, format_)
     if isinstance(results, QuerySolutions) and format_ == QueryResultsFormat.CSV:
         _write_csv(results, file)
+    elif isinstance(results, QueryTriples) and prefixes and format_ in PREFIXED_FORMATS:
+        first_triples = list(islice(results, _TRIPLES_FOR_PREFIXES))
+        sample = serialize(first_triples, format=RdfFormat.N_TRIPLES) or b""
+        used_prefixes = select_prefixes_for_lines(prefixes, sample)
+        serialize(chain(first_triples, results), file, format_, prefixes=used_prefixes)  # type: ignore[arg-type]  # it is an RdfFormat
     else:
         results.serialize(file, format_)  # type: ignore[arg-type]  # the format matches the query form
+
+
+def select_prefixes_for_lines(prefixes: Mapping[str, str], lines: bytes) -> dict[str, str]:
+    """Return the prefixes whose namespaces occur in N-Triples or N-Quads. Others could hint at hidden data."""
+    return {
+        name: namespace
+        for name, namespace in prefixes.items()
+        if f"<{namespace}".encode() in lines and is_valid_prefix_name(name)
+    }
 
 
 def convert_tsv_results(tsv: bytes, format_: QueryResultsFormat) -> bytes:

@@ -11,7 +11,7 @@ from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
 from .graph_store import GraphStoreGate
-from .query import QueryGate, asks_for_service_description, query_from_parameters, send_service_description
+from .query import QueryGate, asks_for_service_description, send_service_description
 from .update import SPARQL_UPDATE, UpdateGate
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
@@ -64,7 +64,7 @@ class QueryAndUpdateGate:
         if "update" in form or ("run" in form and "query" not in form):
             await self._update_gate.serve_form_post(form, request, response)
         else:
-            await self._query_gate.serve_query(request, response, query_from_parameters(form, request.client_access))
+            await self._query_gate.serve_form_post(form, request, response)
 
 
 def _is_graph_store_request(request: HttpRequest) -> bool:

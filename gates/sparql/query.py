@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import lru_cache
 from typing import Any, Protocol, TypeVar
+from urllib.parse import quote
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
@@ -34,6 +35,7 @@ from triplewire.broker.wire.media import (
     RESULTS_FORMATS,
     TSV_RESULTS_FORMAT,
     ResponseFormat,
+    bare_media_type,
     formats_for_query,
     negotiate_response_format,
 )
@@ -44,6 +46,7 @@ from triplewire.gates.http.prepared import FastPathOperation
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, ClientDisconnected, HttpRequest
 from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, accepts_gzip
 
+from .format_parameter import FORMAT_PARAMETER, find_requested_format
 from .request_log import log_request
 
 _ResultT = TypeVar("_ResultT")
@@ -109,7 +112,16 @@ class QueryGate:
         if asks_for_service_description(request):
             await send_service_description(request, response, accepts_updates=False)
             return
-        await self.serve_query(request, response, await read_query(request))
+        if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
+            request.has_query_size_limit = True
+            await self.serve_form_post(await request.read_form(), request, response)
+        else:
+            await self.serve_query(request, response, await read_query(request))
+
+    async def serve_form_post(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
+        """Serve the query in a form that has already been read. Raises like `serve`."""
+        query = query_from_parameters(form, request.client_access)
+        await self.serve_query(request, response, query, format_names=form.get_all(FORMAT_PARAMETER) or None)
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
         """Return an operation that answers small queries without ASGI, if the client accepts JSON."""
@@ -120,7 +132,8 @@ class QueryGate:
         content_type = JSON_RESULTS_FORMAT.content_type
 
         def execute(body: bytes, access: Access, _may_queue: bool) -> UnencodedHttpReply | None:
-            query = parse_query(body, access)
+            if (query := parse_query(body, access)) is None:
+                return None
             started_at = time.perf_counter()
             results = look_up(query)
             if results is None:
@@ -140,37 +153,48 @@ class QueryGate:
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None = None,
         *,
         build_headers: Callable[[], Iterable[tuple[str, str]]] = tuple,
+        format_names: tuple[str, ...] | None = None,
     ) -> None:
         """Evaluate a query and send its results: small ones with a Content-Length, large ones as a stream.
 
         If `convert_tsv` is given, the results are produced as TSV, and its conversion of them is sent. `build_headers`
-        returns further headers, and is called when the query has taken its snapshot of the dataset.
+        returns further headers, and is called when the query has taken its snapshot of the dataset. `format_names` are
+        the values of the parameter `format`, by default those in the URL.
 
         Raises:
             BrokerError: The query failed before the response started.
         """
         request.client_access.require_scope(Scope.QUERY)
+        if format_names is None:
+            format_names = request.url_parameters().get_all(FORMAT_PARAMETER)
+
+        def choose_format(form: QueryForm) -> ResponseFormat:
+            if convert_tsv is not None:
+                return TSV_RESULTS_FORMAT
+            return find_requested_format(format_names, form) or _negotiate_result_format(request.header("accept"), form)
+
         with request.reserve_client_quota("queries"):
             await refuse_anonymous_remote_access(query.sparql, request.client_access)
-            await self._evaluate_and_send(request, response, query, convert_tsv, build_headers)
+            await self._evaluate_and_send(
+                request,
+                response,
+                query,
+                choose_format=choose_format,
+                convert_tsv=convert_tsv,
+                build_headers=build_headers,
+            )
 
     async def _evaluate_and_send(
         self,
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
+        *,
+        choose_format: Callable[[QueryForm], ResponseFormat],
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None,
         build_headers: Callable[[], Iterable[tuple[str, str]]],
     ) -> None:
         started_at = time.perf_counter()
-
-        def choose_format(form: QueryForm) -> ResponseFormat:
-            return (
-                TSV_RESULTS_FORMAT
-                if convert_tsv is not None
-                else _negotiate_result_format(request.header("accept"), form)
-            )
-
         compress = convert_tsv is None and accepts_gzip(request)
         results = await await_unless_disconnected(
             request, self._scheduler.query(query, choose_format, compress=compress)
@@ -261,9 +285,24 @@ def _prefers_json(accept: str | None) -> bool:
         return False
 
 
-def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access], Query] | None:
-    """Return a function that builds a `Query` from a request body, or None if the request is not a query."""
+def _requests_other_than_json(parameters: UrlParameters) -> bool:
+    requested = find_requested_format(parameters.get_all(FORMAT_PARAMETER), QueryForm.SELECT)
+    return requested is not None and requested is not JSON_RESULTS_FORMAT
+
+
+def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access], Query | None] | None:
+    """Return a function that builds a `Query` from a request body, or None if the request is not a query.
+
+    If the parameter `format` asks for other results than JSON, the result is None, or that function returns None.
+    """
+
+    def parse_form(body: bytes, access: Access) -> Query | None:
+        form = request.parse_form(body)
+        return None if _requests_other_than_json(form) else query_from_parameters(form, access)
+
     url_parameters = request.url_parameters()
+    if _requests_other_than_json(url_parameters):
+        return None
     if request.method == "POST" and request.media_type == SPARQL_QUERY_MEDIA_TYPE:
         default_graphs, named_graphs = _get_dataset_graphs(url_parameters)
         return lambda body, access: Query(
@@ -273,7 +312,7 @@ def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access],
             access.rights.readable_graphs,
         )
     if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
-        return lambda body, access: query_from_parameters(request.parse_form(body), access)
+        return parse_form
     if request.method == "GET" and "query" in url_parameters:
         return lambda _, access: query_from_parameters(url_parameters, access)
     return None
@@ -362,12 +401,25 @@ def asks_for_service_description(request: HttpRequest) -> bool:
     return request.method in {"GET", "HEAD"} and not request.url_parameters().pairs
 
 
+def _is_browser_navigation(accept: str | None) -> bool:
+    """Return whether Accept is a browser's. Java's default also prefers HTML, and RDF libraries list RDF as well."""
+    media_types = {bare_media_type(entry) for entry in (accept or "").split(",")}
+    lists_rdf = any(format_.media_type in media_types for format_ in GRAPH_FORMATS)
+    return {"text/html", "application/xhtml+xml"} <= media_types and not lists_rdf
+
+
 async def send_service_description(request: HttpRequest, response: HttpResponse, *, accepts_updates: bool) -> None:
-    """Send the service description as RDF. `accepts_updates` says whether this path also accepts updates.
+    """Send the service description as RDF, or redirect a browser to the query editor.
+
+    `accepts_updates` says whether this path also accepts updates.
 
     Raises:
         NotAcceptable: The client accepts none of the RDF formats.
     """
+    if _is_browser_navigation(request.header("accept")):
+        editor_path = f"{quote(request.scope.get('root_path', ''))}/#query"
+        await response.send(303, None, b"", [("Location", editor_path), *_VARY_ACCEPT_HEADERS])
+        return
     format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
     assert isinstance(format_.oxigraph_format, RdfFormat)
     languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if accepts_updates else ()))
