@@ -24,6 +24,7 @@ from triplewire.gates.named_updates.registry import NamedUpdates
 from triplewire.gates.origins import create_cookie_policy
 from triplewire.gates.sparql import endpoint, explain, graph_store, named_updates, prefixes, query, update
 from triplewire.gates.sparql.conditional import DigestReader
+from triplewire.gates.sparql.linked_contexts import UploadContexts
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
@@ -121,6 +122,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         query_gate,
         digests=digests,
         has_union_default_graph=union_default_graph,
+        contexts=UploadContexts(config.sparql.load_hosts),
     )
     graph_store_gate = create_graph_gate(paths.graph_store)
     events_gate = sse.ServerSentEventsGate(

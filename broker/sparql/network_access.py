@@ -126,6 +126,16 @@ def _is_host_allowed(target: Token | None, hosts: Iterable[str]) -> bool:
         return False
     if not has_scheme(target.text):
         return False
-    parts = urlsplit(target.text[1:-1])
-    host = (parts.hostname or "").lower()
-    return parts.scheme in {"http", "https"} and (host in allowed_hosts or parts.netloc.lower() in allowed_hosts)
+    return is_url_allowed(target.text[1:-1], allowed_hosts)
+
+
+def is_url_allowed(url: str, hosts: Iterable[str]) -> bool:
+    """Return whether a URL is an HTTP URL on one of the hosts of a setting, in which "*" stands for all."""
+    allowed_hosts = {host.lower() for host in hosts}
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        return False
+    if parts.scheme not in {"http", "https"} or "\\" in url:
+        return False
+    return not allowed_hosts.isdisjoint({"*", (parts.hostname or "").lower(), parts.netloc.lower()})

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-import zlib
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from hashlib import blake2b
 from pathlib import Path
 
@@ -13,11 +13,13 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import Term
-from triplewire.broker.rdf_files import describe_parse_error, detect_format, read_rdf_file
+from triplewire.broker.rdf_files import RdfFile, RdfFileOpener, UnreadableFile, detect_format
+from triplewire.broker.rdf_files.contexts import LocalContexts
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.values.namespaces import SHACL, STANDARD_PREFIXES, XSD
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
-from triplewire.broker.wire.plain_json import is_plain_json
+from triplewire.broker.wire.parse_errors import describe_parse_error
+from triplewire.broker.wire.plain_json import JSON_LD_FORMATS, is_plain_json
 
 from .reachability import find_reachable
 from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE, sh
@@ -51,26 +53,32 @@ class ShapesGraph:
             self._references.setdefault(object_, []).append((subject, predicate))
             self._files[subject] = file
 
-    def _parse_file(self, file: str, max_depth: int) -> list[Quad]:
-        path = Path(file)
-        format_ = RdfFormat.TURTLE
+    def _parse_file(self, name: str, max_depth: int) -> list[Quad]:
         try:
-            format_ = detect_format(path) or format_
-            data = read_rdf_file(path)
+            with closing(RdfFileOpener()) as opener:
+                contexts = LocalContexts(opener, {}, "download it, and link to that file instead")
+                files = opener.open_path(Path(name))
+                return [quad for file in files for quad in self._parse_document(file, contexts, max_depth)]
+        except (OSError, UnreadableFile, ValueError, MemoryError) as error:
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {name}: {describe_parse_error(error)}") from error
+
+    def _parse_document(self, file: RdfFile, contexts: LocalContexts, max_depth: int) -> list[Quad]:
+        format_ = detect_format(file) or RdfFormat.TURTLE
+        with (contexts.inline(file) if format_ in JSON_LD_FORMATS else file).open() as source:
+            data = source.read()
+        try:
             check_rdf_nesting_depth(data, format_, max_depth)
-            base = path.resolve().as_uri()  # as `triplewire load` has it, in case the file is also loaded as data
-            parser = pyoxigraph.parse(data, format=format_, base_iri=base, rename_blank_nodes=True)
+            # The base is that of `triplewire load`, in case the file is also loaded as data.
+            parser = pyoxigraph.parse(data, format=format_, base_iri=file.base_iri, rename_blank_nodes=True)
             quads = list(parser)
         except SyntaxError as error:
             reason = describe_parse_error(error)
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file} as {format_.name}: {reason:.300}") from error
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file.name} as {format_.name}: {reason}") from error
         except RequestError as error:  # its own text speaks of a request
             reason = str(error.__cause__ or error)
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file} as {format_.name}: {reason}") from error
-        except (OSError, EOFError, zlib.error, ValueError, MemoryError) as error:
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file}: {error}") from error
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file.name} as {format_.name}: {reason}") from error
         if not quads and is_plain_json(data, format_):
-            raise InvalidSetting(SHAPES_SETTING, f"{file} has no RDF, because no @context maps its names to IRIs")
+            raise InvalidSetting(SHAPES_SETTING, f"{file.name} has no RDF, because no @context maps its names to IRIs")
         self._prefixes = {iri: name for name, iri in parser.prefixes.items()} | self._prefixes
         return quads
 

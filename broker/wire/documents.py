@@ -20,6 +20,7 @@ from triplewire.broker.text_files import transcode_to_utf8
 from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers
 from .media import bare_media_type, media_type_parameter, rdf_format
+from .parse_errors import describe_parse_error
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
@@ -152,10 +153,8 @@ def parse_quads(document: RdfDocument, base: str, max_depth: int, *, rename_blan
             raise RequestError(NO_RDF_IN_JSON, code="parsing failed")
         yield from chain(first_quads, quads)
     except SyntaxError as error:
-        location = f"line {error.lineno}, column {error.offset}: " if error.lineno else ""
-        raise RequestError(
-            f"the body is not {document.format.name}: {location}{error.msg:.300}", code="parsing failed"
-        ) from error
+        reason = describe_parse_error(error)
+        raise RequestError(f"the body is not {document.format.name}: {reason}", code="parsing failed") from error
     except MemoryError as error:
         raise TermTooLong from error
     except ValueError as error:

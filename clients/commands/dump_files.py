@@ -5,12 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Generator, Iterator
 from itertools import chain
-from pathlib import Path
 
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.derived_graphs import is_derived_graph
-from triplewire.broker.rdf_files import open_rdf_file
+from triplewire.broker.rdf_files import RdfFile
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.broker.wire.dumps import DumpMarkers
 
@@ -25,11 +24,11 @@ _SCHEMA_PREDICATES = frozenset(
 _SCHEMA_CLASSES = frozenset(NamedNode(_OWL + name) for name in ("SymmetricProperty", "TransitiveProperty"))
 
 
-def may_be_dump(file: Path, format_: RdfFormat) -> bool:
+def may_be_dump(file: RdfFile, format_: RdfFormat) -> bool:
     """Return False if a quick search shows that a file has no derived graphs."""
     if not format_.supports_datasets:
         return False
-    with open_rdf_file(file) as source:
+    with file.open() as source:
         tail = b""
         while block := source.read(_SCAN_BYTES):
             if _OWN_GRAPH_TEXT in tail + block:
@@ -38,20 +37,22 @@ def may_be_dump(file: Path, format_: RdfFormat) -> bool:
     return False
 
 
-def read_asserted_quads(file: Path, format_: RdfFormat, advance: Callable[[int], None]) -> Generator[Quad, None, None]:
+def read_asserted_quads(
+    file: RdfFile, format_: RdfFormat, advance: Callable[[int], None]
+) -> Generator[Quad, None, None]:
     """Yield the quads of a file, without those that a broker has derived. `advance` gets the size of each read.
 
     A file in a format for datasets is read twice, because a marker can come after its triple. The schema of a dump is
     yielded first: sent after the data, one of its triples could infer more than a broker allows for one update.
 
     Raises:
-        SyntaxError, EOFError, gzip.BadGzipFile: The file is invalid. For a dataset, no quad has been yielded.
+        SyntaxError, UnreadableFile: The file is invalid. For a dataset, no quad has been yielded.
     """
     schema: list[Quad] = []
     markers = DumpMarkers()
     if format_.supports_datasets:
-        markers = DumpMarkers(_collect_schema(_read_quads(file, format_, lambda _: None), schema))
-    quads = _read_quads(file, format_, advance)
+        markers = DumpMarkers(_collect_schema(file.read_quads(format_), schema))
+    quads = file.read_quads(format_, advance)
     if not markers.has_derived_graphs:
         yield from quads
         return
@@ -63,15 +64,10 @@ def read_asserted_quads(file: Path, format_: RdfFormat, advance: Callable[[int],
             yield quad
     if inferred_count < len(markers):
         print(
-            f"{file}: {len(markers) - inferred_count} triples are marked as inferred, but are not in this file. "
+            f"{file.name}: {len(markers) - inferred_count} triples are marked as inferred, but are not in this file. "
             "Join the parts of a dump before you load it, or its inferred triples become asserted.",
             file=sys.stderr,
         )
-
-
-def _read_quads(file: Path, format_: RdfFormat, advance: Callable[[int], None]) -> Iterator[Quad]:
-    with open_rdf_file(file, advance) as source:
-        yield from parse(source, format_, base_iri=file.resolve().as_uri())
 
 
 def _collect_schema(quads: Iterator[Quad], schema: list[Quad]) -> Iterator[Quad]:

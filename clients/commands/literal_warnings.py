@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
 from typing import NamedTuple
 
 from pyoxigraph import Literal, RdfFormat, parse
 
-from triplewire.broker.rdf_files import open_rdf_file
+from triplewire.broker.rdf_files import RdfFile
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
@@ -63,22 +62,21 @@ _CHECKS = (
 )
 
 
-def find_literal_warnings(formats: Mapping[Path, RdfFormat]) -> Iterator[str]:
+def find_literal_warnings(formats: Mapping[RdfFile, RdfFormat]) -> Iterator[str]:
     """Yield at most one warning for each kind of literal in some valid files, with the first file that has one."""
     remaining_checks = list(_CHECKS)
     for file, format_ in formats.items():
-        # A pipe cannot be read again.
-        if file.is_file() and (suspected_checks := _search_bytes(file, format_, remaining_checks)):
+        if suspected_checks := _search_bytes(file, format_, remaining_checks):
             for check, warning in _find_examples(file, format_, suspected_checks):
                 remaining_checks.remove(check)
-                yield f"{file}: {warning}"
+                yield f"{file.name}: {warning}"
 
 
-def _search_bytes(file: Path, format_: RdfFormat, checks: list[_Check]) -> list[_Check]:
+def _search_bytes(file: RdfFile, format_: RdfFormat, checks: list[_Check]) -> list[_Check]:
     """Return the checks whose patterns occur in a file."""
     is_turtle = format_ not in {RdfFormat.RDF_XML, RdfFormat.JSON_LD}
     unmatched = {check: (check.turtle_pattern if is_turtle else check.xml_or_json_pattern).encode() for check in checks}
-    with open_rdf_file(file) as source:
+    with file.open() as source:
         text = b""
         while unmatched and (block := source.read(_SCAN_BYTES)):
             text = text[-_OVERLAP_BYTES:] + block
@@ -86,9 +84,9 @@ def _search_bytes(file: Path, format_: RdfFormat, checks: list[_Check]) -> list[
     return [check for check in checks if check not in unmatched]
 
 
-def _find_examples(file: Path, format_: RdfFormat, checks: list[_Check]) -> Iterator[tuple[_Check, str]]:
-    with open_rdf_file(file) as source:
-        for quad in parse(source, format_, base_iri=file.resolve().as_uri()):
+def _find_examples(file: RdfFile, format_: RdfFormat, checks: list[_Check]) -> Iterator[tuple[_Check, str]]:
+    with file.open() as source:
+        for quad in parse(source, format_, base_iri=file.base_iri):
             if isinstance(literal := quad.object, Literal):
                 for check in checks:
                     if warning := check.describe(literal):

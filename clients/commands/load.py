@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -16,16 +15,9 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Trip
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Term
-from triplewire.broker.rdf_files import (
-    RDF_FORMATS,
-    SUPPORTED_EXTENSIONS,
-    describe_parse_error,
-    detect_format,
-    has_triples,
-    is_plain_json_file,
-    open_rdf_file,
-)
-from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON
+from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
+from triplewire.broker.values.graph_names import is_absolute_iri
+from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
@@ -33,23 +25,38 @@ from .common import (
     CredentialAndTlsOptions,
     choose_load_target,
     credential_and_tls_options,
+    format_count,
     url_option,
     warn_of_expired_times,
 )
 from .dump_files import may_be_dump, read_asserted_quads
+from .graph_options import resolve_graph_option
 from .help import SectionedCommand, format_examples
 from .literal_warnings import find_literal_warnings
+from .load_files import READ_ERRORS, FilePreparer, suggest_skipping
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
-_TABLE_EXTENSIONS = (".csv", ".tsv", ".xlsx", ".xlsm", ".parquet", ".orc")
 GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
 DEFAULT_BATCH_BYTES = 1_000_000
 
 
+def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> dict[str, Path]:
+    files_by_url = {}
+    for value in values:
+        url, _separator, name = value.rpartition("=")
+        if not url or not Path(name).is_file():
+            raise click.BadParameter(f"{value!r} is not URL=FILE with an existing file")
+        files_by_url[url] = Path(name)
+    return files_by_url
+
+
 @click.command(
-    cls=SectionedCommand, epilog=format_examples("triplewire load rooms.ttl --graph http://example.org/rooms")
+    cls=SectionedCommand,
+    epilog=format_examples(
+        "triplewire load rooms.ttl --graph http://example.org/rooms", "triplewire load museum.nt.bz2 --skip-invalid"
+    ),
 )
 @url_option
 @credential_and_tls_options
@@ -77,7 +84,23 @@ DEFAULT_BATCH_BYTES = 1_000_000
     type=click.Choice(list(RDF_FORMATS)),
     help="Format of all files.  [by extension or content]",
 )
-@click.argument("files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.option(
+    "--skip-invalid",
+    is_flag=True,
+    help="Leave out and list invalid lines of N-Triples and N-Quads, and triples with an invalid IRI or language tag "
+    "in Turtle, TriG and RDF/XML.",
+)
+@click.option(
+    "--context",
+    "context_files",
+    multiple=True,
+    metavar="URL=FILE",
+    callback=_parse_context_options,
+    help="Read the JSON-LD context with this URL from a local file. Can be repeated.",
+)
+@click.argument(
+    "files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, allow_dash=True, path_type=Path)
+)
 def load(  # noqa: PLR0917 - one for each option
     url: str,
     data: Path | None,
@@ -87,8 +110,13 @@ def load(  # noqa: PLR0917 - one for each option
     format_: str | None,
     files: tuple[Path, ...],
     access: CredentialAndTlsOptions,
+    *,
+    skip_invalid: bool,
+    context_files: dict[str, Path],
 ) -> None:
-    """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD, also gzipped.
+    """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD.
+
+    A file can be compressed with gzip, bzip2, xz or zip, and - is standard input.
 
     A running broker receives a file in batches. Each batch is a separate update: subscribers are notified of
     each, and after an error the earlier batches stay. Triples that share a blank node are sent together, at the end
@@ -102,23 +130,29 @@ def load(  # noqa: PLR0917 - one for each option
     with only prefixes or comments gets a warning, and so do decimals that are too long to compare, and datatypes that
     the store changes, such as xsd:int.
     """
-    formats = {file: choose_rdf_format(file, format_) for file in files}
-    url, access, data = choose_load_target(url, access, data, engine)
-    with _progress_bar(files) as advance:
-        if data is not None:
-            load_into_directory(formats, data, engine, graph, advance)
-            print(f"loaded into {data}", file=sys.stderr)
-        else:
-            settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
-            authorization = access.create_token_source(url)
-            with SparqlClient(url, settings=settings, authorization=authorization) as client:
-                _load_into_broker(formats, client, graph, batch_bytes, advance)
-    for warning in find_literal_warnings(formats):
-        print(f"warning: {warning}", file=sys.stderr)
+    with closing(FilePreparer(format_, context_files, skip_invalid=skip_invalid)) as preparer:
+        formats = preparer.prepare(files)
+        url, access, data = choose_load_target(url, access, data, engine)
+        graph = resolve_graph_option(graph, url if data is None else None, access)
+        if data is not None and graph is not None and not is_absolute_iri(graph):
+            raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
+        with _progress_bar(formats) as advance:
+            if data is not None:
+                load_into_directory(formats, data, engine, graph, advance)
+                print(f"loaded into {data}", file=sys.stderr)
+            else:
+                settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
+                authorization = access.create_token_source(url)
+                with SparqlClient(url, settings=settings, authorization=authorization) as client:
+                    _load_into_broker(formats, client, graph, batch_bytes, advance)
+        if skip_invalid:
+            print(f"{format_count(preparer.skipped_count, 'invalid statement')} skipped", file=sys.stderr)
+        for warning in find_literal_warnings(formats):
+            print(f"warning: {warning}", file=sys.stderr)
 
 
 def _load_into_broker(
-    formats: dict[Path, RdfFormat],
+    formats: dict[RdfFile, RdfFormat],
     client: SparqlClient,
     graph: str | None,
     size: int,
@@ -131,12 +165,13 @@ def _load_into_broker(
                 for batch in split_into_batches(quads, graph, size):
                     _send_batch(client, batch)
                     loaded += batch.triple_count
-        except (SyntaxError, BlankGraphNameError, EOFError, gzip.BadGzipFile) as error:
+        except (*READ_ERRORS, BlankGraphNameError) as error:
             raise click.ClickException(
-                f"{file}: {describe_parse_error(error)}; {loaded} triples were loaded before"
+                f"{file.name}: {describe_parse_error(error)}; {loaded} triples were loaded before"
+                + suggest_skipping(error, format_)
             ) from error
         except (KeyboardInterrupt, ClientError):
-            print(f"{file}: {loaded} triples were loaded before the interruption", file=sys.stderr)
+            print(f"{file.name}: {loaded} triples were loaded before the interruption", file=sys.stderr)
             raise
     print(f"{loaded} triples loaded", file=sys.stderr)
     warn_of_expired_times(client.expired_time_count)
@@ -152,7 +187,7 @@ def _send_batch(client: SparqlClient, batch: LoadBatch) -> None:
 
 
 def load_into_directory(
-    formats: dict[Path, RdfFormat],
+    formats: dict[RdfFile, RdfFormat],
     data: Path,
     engine: str | None = None,
     graph: str | None = None,
@@ -167,39 +202,15 @@ def load_into_directory(
             try:
                 # The loader needs no hint for a single file, unless its triples go into another graph.
                 may_have_markers = (len(formats) == 1 and graph is None) or may_be_dump(file, format_)
-                with open_rdf_file(file, advance) as source:
-                    loader.load(source, format_, file.resolve().as_uri(), graph, may_have_markers=may_have_markers)
-            except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
-                raise click.ClickException(f"{file}: {describe_parse_error(error)}") from error
-
-
-def choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
-    """Return the named format, or else the one that a file seems to have. Warn if the file is an empty graph.
-
-    Raises:
-        click.UsageError: The file has data that is not RDF, or no format can be detected.
-    """
-    if format_name is None and file.name.lower().removesuffix(".gz").endswith(_TABLE_EXTENSIONS):
-        raise click.UsageError(
-            f"{file} is a table, not RDF: map it with `triplewire import`, or import it in the web interface"
-        )
-    format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
-    if format_ is None:
-        raise click.UsageError(
-            f"{file}: cannot detect the format from the extension or the content: give --format; "
-            f"extensions are {SUPPORTED_EXTENSIONS}. For data that is not RDF, use `triplewire import`"
-        )
-    if not (finds_triples := has_triples(file, format_)):
-        is_valid = finds_triples is not None
-        if is_plain_json_file(file, format_, is_valid=is_valid):
-            raise click.UsageError(f"{file}: {NO_RDF_IN_JSON}")
-        if is_valid:
-            print(f"warning: {file} has no triples", file=sys.stderr)
-    return format_
+                with file.open(advance) as source:
+                    loader.load(source, format_, file.base_iri, graph, may_have_markers=may_have_markers)
+            except READ_ERRORS as error:
+                reason = describe_parse_error(error) + suggest_skipping(error, format_)
+                raise click.ClickException(f"{file.name}: {reason}") from error
 
 
 @contextmanager
-def _progress_bar(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
+def _progress_bar(files: Iterable[RdfFile]) -> Iterator[Callable[[int], None]]:
     if not sys.stderr.isatty():
         yield lambda _: None
         return
@@ -207,7 +218,7 @@ def _progress_bar(files: tuple[Path, ...]) -> Iterator[Callable[[int], None]]:
     from rich.progress import Progress
 
     with Progress(console=Console(stderr=True)) as progress:
-        task = progress.add_task("loading", total=sum(file.stat().st_size for file in files))
+        task = progress.add_task("loading", total=sum(file.size_bytes for file in files))
         yield lambda size: progress.advance(task, size)
 
 

@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TypeAlias
 
@@ -40,7 +41,8 @@ from triplewire.clients.sparql import SparqlClient
 from .common import CredentialAndTlsOptions, broker_options
 from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
-from .load import choose_rdf_format, load_into_directory
+from .load import load_into_directory
+from .load_files import FilePreparer
 from .output import discard_output
 
 # For each node of the reports, its values by the local name of their property.
@@ -201,7 +203,8 @@ def _validate_files(
             "store": {"data": directory},
             "scheduler": {"reader_isolation": "thread"},
         }
-        load_into_directory({file: choose_rdf_format(file, None) for file in files}, Path(directory))
+        with closing(FilePreparer()) as preparer:
+            load_into_directory(preparer.prepare(files), Path(directory))
         store = open_store(build_section(Config, settings))
         try:
             evaluate_shape_queries(store)  # type: ignore[arg-type]  # it is embedded

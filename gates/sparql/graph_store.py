@@ -31,6 +31,7 @@ from triplewire.gates.http.response import HttpResponse
 from .authors import attach_author
 from .conditional import ConditionalRead, DigestReader, read_write_precondition
 from .idempotency import compute_request_fingerprint, read_idempotency_key
+from .linked_contexts import UploadContexts, may_need_contexts
 from .query import QueryGate, QueryResponseBody
 from .update import WriteExecutor, build_write_response_headers, get_journal_sequence_if_permitted
 
@@ -60,11 +61,14 @@ class GraphStoreGate:
         *,
         digests: DigestReader | None = None,
         has_union_default_graph: bool = False,
+        contexts: UploadContexts | None = None,
     ) -> None:
         """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs.
 
-        Without `digests`, graphs have no entity tags, and conditional writes are refused.
+        Without `digests`, graphs have no entity tags, and conditional writes are refused. Without `contexts`,
+        JSON-LD must not link to any.
         """
+        self._contexts = contexts or UploadContexts()
         self._digests = digests
         self._has_union_default_graph = has_union_default_graph
         self._scheduler = scheduler
@@ -155,7 +159,10 @@ class GraphStoreGate:
         if (headers := read.find_not_modified_headers()) is not None:
             await response.send(304, None, b"", headers)
         else:
-            await self._query_gate.serve_query(request, response, query, convert_tsv, build_headers=read.build_headers)
+            # The entity tag is that of the format in Accept, so the parameter `format` must not choose another.
+            await self._query_gate.serve_query(
+                request, response, query, convert_tsv, build_headers=read.build_headers, format_names=()
+            )
 
     def _read_precondition(
         self, request: HttpRequest, graph: str | None, *, names_graph: bool
@@ -237,14 +244,19 @@ class GraphStoreGate:
         nesting = request.limits.nesting
         has_key = read_idempotency_key(request) is not None
 
-        def read() -> tuple[str, str]:
+        def read() -> tuple[list[RdfDocument], str, str | None]:
             documents = extract_rdf_documents(body, content_type)
             # Multipart boundaries and the labels of converted blank nodes differ between retries; the documents don't
             parts = [part for document in documents for part in (document.format.media_type, document.data)]
             fingerprint = compute_request_fingerprint((request.method, target, *parts)) if has_key else ""
-            return convert(documents, base, nesting), fingerprint
+            return documents, fingerprint, None if may_need_contexts(documents) else convert(documents, base, nesting)
 
-        return await asyncio.to_thread(read) if len(body) > _MAX_EVENT_LOOP_PARSE_BYTES else read()
+        is_large = len(body) > _MAX_EVENT_LOOP_PARSE_BYTES
+        documents, fingerprint, text = await asyncio.to_thread(read) if is_large else read()
+        if text is None:
+            documents = await self._contexts.inline(request, documents, base)
+            text = await asyncio.to_thread(convert, documents, base, nesting)
+        return text, fingerprint
 
     async def _apply_write(
         self,

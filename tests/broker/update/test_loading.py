@@ -13,7 +13,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.update import loading
+from triplewire.broker.outbound import documents
 from triplewire.broker.update.loading import load_document
 
 TURTLE = "@prefix : <http://x/> . :s :p 'a', <rel> . _:b :p _:b ."
@@ -120,7 +120,7 @@ def test_unreachable_or_invalid_url_fails_the_load(url):
 
 def test_slowly_dripping_response_times_out(monkeypatch):
     """A LOAD blocks all later updates."""
-    monkeypatch.setattr(loading, "time", SimpleNamespace(monotonic=count(step=5).__next__))
+    monkeypatch.setattr(documents, "time", SimpleNamespace(monotonic=count(step=5).__next__))
     server = socket.create_server(("127.0.0.1", 0))
 
     def drip():

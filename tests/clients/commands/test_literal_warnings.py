@@ -7,7 +7,7 @@ import gzip
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store, serialize
 
-from triplewire.broker.rdf_files import RDF_FORMATS
+from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import XSD_DATATYPE_NAMES
 from triplewire.clients import cli
@@ -34,7 +34,7 @@ def test_warning_is_given_if_the_store_changes_or_cannot_compare_a_literal(tmp_p
         store.add(quad)
         condition = "?o > 0" if name == "decimal" else f"DATATYPE(?o) = <{XSD}{name}>"
         is_intact = bool(store.query(f"ASK {{ ?s ?p ?o FILTER({condition}) }}"))
-        assert len(list(find_literal_warnings({file: format_}))) == (0 if is_intact else 1), quad
+        assert len(list(find_literal_warnings({RdfFile.from_path(file): format_}))) == (0 if is_intact else 1), quad
 
 
 @pytest.mark.parametrize("option", ["--url", "--data"])

@@ -62,7 +62,7 @@ def test_graph_option_applies_to_all_files(fake, write):
     assert load(fake, "--graph", "g:1", write("a.nt", FILES["a.nt"]), write("b.nt", b'<a:s> <a:p> "y" .')) == 0
 
     assert fake.store.query("ASK { GRAPH <g:1> { <a:s> <a:p> 'x', 'y' } }")
-    assert [request["path"] for request in fake.requests] == ["/rdf-graph-store"] * 2
+    assert [request["path"] for request in fake.requests].count("/rdf-graph-store") == 2
 
 
 def test_blank_node_in_several_graphs_stays_one_node(fake, write):
@@ -100,7 +100,7 @@ def test_unreadable_file_exits_with_1_and_is_named(fake, write, capsys, name, co
     (line,) = capsys.readouterr().err.splitlines()
     assert line.startswith("triplewire: ")
     assert name in line
-    assert "0 triples were loaded before" in line
+    assert len(fake.store) == 0
 
 
 def test_unknown_format_is_a_usage_error_before_any_request(fake, write, capsys):

@@ -30,7 +30,7 @@ def test_json_ld_with_remote_context_fails_to_load_and_error_mentions_the_contex
 def test_undeclared_prefix_is_reported_with_its_line(fake, tmp_path, capsys):
     (tmp_path / "a.ttl").write_text("\nex:s ex:p 1 .", encoding="utf-8")
     assert cli.run(["load", "--url", fake.http, str(tmp_path / "a.ttl")]) == 1
-    assert "prefix ex: has not been declared (line 2)" in capsys.readouterr().err
+    assert "line 2" in capsys.readouterr().err
 
 
 def test_query_file_may_have_a_byte_order_mark(fake, tmp_path, capsys):

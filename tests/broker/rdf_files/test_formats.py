@@ -5,9 +5,9 @@ from __future__ import annotations
 import gzip
 
 import pytest
-from pyoxigraph import RdfFormat, parse
+from pyoxigraph import RdfFormat
 
-from triplewire.broker.rdf_files import detect_format, open_rdf_file
+from triplewire.broker.rdf_files import RdfFile, detect_format
 
 XML = (
     '<?xml version="1.0" encoding="ISO-8859-1"?>\n'
@@ -33,6 +33,14 @@ TURTLE = "# rooms\n@prefix a: <a:> .\na:s a:p 'K\u00fcche' ."
         ("a.txt", "PREFIX a: <a:> a:s a:p 1 .", RdfFormat.TRIG),
         ("a.txt", "<a:s> <a:p> <a:o> .", RdfFormat.TRIG),
         ("a.txt", '<a:s> <a:p> "a \\" b"@en <a:g> .', RdfFormat.N_QUADS),
+        (
+            "a",
+            '# all\n<a:s> <a:p> "a b"@en .\n' * 5000 + "_:s <a:p> <<( _:s <a:p> <a:o> )>> <a:g> .",
+            RdfFormat.N_QUADS,
+        ),
+        ("a", "<a:s> <a:p> <a:o> .\n<a:g> { <a:s> <a:p> <a:o> . }", RdfFormat.TRIG),
+        ("a", "<a:s> <a:p> <a:o> .\n<a:s> <a:p> <a:o>, <a:b> .", RdfFormat.TRIG),
+        ("a.nq.bz2", "", RdfFormat.N_QUADS),
         ("a.txt", "[] <a:p> 1 .", RdfFormat.TRIG),
         ("a.txt", "# rooms\r@prefix a: <a:> .", RdfFormat.TRIG),
         ("a", "[ ]\n", RdfFormat.JSON_LD),
@@ -41,10 +49,11 @@ TURTLE = "# rooms\n@prefix a: <a:> .\na:s a:p 'K\u00fcche' ."
         ("a.doc", "Dear Ann, the kitchen is warm.", None),
         ("a.doc", "", None),
     ],
+    ids=lambda value: str(value)[:40],
 )
 def test_format_is_detected_from_name_or_content(tmp_path, name, text, format_):
     (tmp_path / name).write_text(text, encoding="utf-8")
-    assert detect_format(tmp_path / name) == format_
+    assert detect_format(RdfFile.from_path(tmp_path / name)) == format_
 
 
 @pytest.mark.parametrize(
@@ -71,6 +80,6 @@ def test_format_is_detected_from_name_or_content(tmp_path, name, text, format_):
 def test_encoding_and_compression_are_detected_from_bytes(tmp_path, data):
     path = tmp_path / "a.owl"
     path.write_bytes(data)
-    with open_rdf_file(path) as source:
-        (quad,) = parse(source, detect_format(path))
+    file = RdfFile.from_path(path)
+    (quad,) = file.read_quads(detect_format(file))
     assert quad.object.value == "K\u00fcche"

@@ -1,0 +1,142 @@
+"""Compressed files: gzip, bzip2, xz and zip.
+
+Reading goes by a file's first bytes, because a browser may unpack a download and keep its name. Writing goes by the
+name. The rarer modules are imported on demand, since Python can be built without them.
+"""
+
+from __future__ import annotations
+
+import gzip
+import re
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import IO, Final, Protocol, cast
+
+from .chunks import CHUNK_BYTES, open_chunks, peek, read_chunks
+
+COMPRESSION_EXTENSIONS: Final = (".gz", ".bz2", ".xz", ".zip")
+ZIP_MAGICS: Final = (b"PK\x03\x04", b"PK\x05\x06")
+_GZIP_MAGIC: Final = b"\x1f\x8b"
+_BZIP2_MAGIC_PATTERN: Final = re.compile(rb"BZh[1-9](?:1AY|\x17|\Z)")
+_XZ_MAGIC: Final = b"\xfd7zXZ\x00"
+_ZSTANDARD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
+_TAR_MAGIC_PATTERN: Final = re.compile(rb".{257}ustar(?:\x00|  \x00)", re.DOTALL)
+_MAGIC_BYTES: Final = 265
+
+
+class UnreadableFile(Exception):
+    """A file is cut off, damaged, or packed in an unsupported way. The message does not name the file."""
+
+
+class _Decompressor(Protocol):
+    @property
+    def eof(self) -> bool: ...
+
+    @property
+    def unused_data(self) -> bytes: ...
+
+    @property
+    def needs_input(self) -> bool: ...
+
+    def decompress(self, data: bytes, max_length: int) -> bytes: ...
+
+
+def remove_compression_extension(name: str) -> str:
+    """Return a file name without an extension such as `.gz`."""
+    stem, dot, extension = name.rpartition(".")
+    return stem if dot + extension.lower() in COMPRESSION_EXTENSIONS else name
+
+
+def decompress(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Return the content of a file that may be compressed with gzip, bzip2 or xz.
+
+    Raises:
+        UnreadableFile: Also during the iteration.
+    """
+    head, chunks = peek(chunks, _MAGIC_BYTES)
+    if head.startswith(_GZIP_MAGIC):
+        chunks = _decompress_gzip(chunks)
+    elif _BZIP2_MAGIC_PATTERN.match(head):
+        import bz2
+
+        chunks = _decompress_streams(chunks, "bzip2", bz2.BZ2Decompressor, OSError)
+    elif head.startswith(_XZ_MAGIC):
+        import lzma
+
+        chunks = _decompress_streams(chunks, "xz", lzma.LZMADecompressor, lzma.LZMAError)
+    head, chunks = peek(chunks, _MAGIC_BYTES)
+    if head.startswith(_ZSTANDARD_MAGIC):
+        raise UnreadableFile("Zstandard is not supported: unpack the file with `zstd -d`")
+    if _TAR_MAGIC_PATTERN.match(head) or head.startswith(ZIP_MAGICS):
+        raise UnreadableFile("a tar archive, or a zip archive that is packed again, is not supported: unpack it first")
+    return chunks
+
+
+def _decompress_gzip(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    try:
+        with gzip.GzipFile(fileobj=open_chunks(chunks)) as file:
+            yield from read_chunks(file)
+    except EOFError as error:
+        raise UnreadableFile("the gzip data is cut off") from error
+    except (gzip.BadGzipFile, zlib.error) as error:
+        raise UnreadableFile(f"the gzip data is damaged: {error}") from error
+
+
+def _decompress_streams(
+    chunks: Iterator[bytes], name: str, create_decompressor: Callable[[], _Decompressor], error_class: type[Exception]
+) -> Iterator[bytes]:
+    """Decompress one or more streams, as parallel compressors write them.
+
+    `bz2.open` and `lzma.open` would end without an error at a later stream whose start is damaged.
+    """
+    decompressor = None
+    for chunk in chunks:
+        data = chunk
+        while data or (decompressor is not None and not decompressor.needs_input):
+            if decompressor is None:
+                data = data.lstrip(b"\0")  # padding between streams
+                if not data:
+                    break
+                decompressor = create_decompressor()
+            try:
+                content = decompressor.decompress(data, CHUNK_BYTES)
+            except error_class as error:
+                raise UnreadableFile(f"the {name} data is damaged: {error}") from error
+            yield content
+            data = b""
+            if decompressor.eof:
+                data = decompressor.unused_data
+                decompressor = None
+    if decompressor is not None:
+        raise UnreadableFile(f"the {name} data is cut off")
+
+
+@contextmanager
+def compress_by_name(file: IO[bytes], name: str) -> Iterator[IO[bytes]]:
+    """Yield a file that writes into `file`, with the compression that the extension of `name` stands for, if any."""
+    content_name = remove_compression_extension(name)
+    extension = name.removeprefix(content_name).lower()
+    if extension == ".gz":
+        with gzip.GzipFile(content_name, "wb", compresslevel=6, fileobj=file) as gzip_file:
+            yield cast("IO[bytes]", gzip_file)
+    elif extension == ".bz2":
+        import bz2
+
+        with bz2.BZ2File(file, "wb") as bzip2_file:
+            yield bzip2_file
+    elif extension == ".xz":
+        import lzma
+
+        with lzma.LZMAFile(file, "wb") as xz_file:
+            yield xz_file
+    elif extension == ".zip":
+        import time
+        import zipfile
+
+        member = zipfile.ZipInfo(content_name, time.localtime()[:6])
+        member.compress_type = zipfile.ZIP_DEFLATED
+        with zipfile.ZipFile(file, "w") as archive, archive.open(member, "w", force_zip64=True) as member_file:
+            yield member_file
+    else:
+        yield file

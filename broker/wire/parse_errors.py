@@ -1,0 +1,22 @@
+"""The description of an error of Oxigraph's RDF parsers, for files, request bodies and LOAD."""
+
+from __future__ import annotations
+
+import re
+
+from triplewire.broker.errors import TermTooLong
+
+_MAX_REASON_CHARS = 300
+_POSITION_REGEX = re.compile(r"^Parser error [^:]*: ")
+
+
+def describe_parse_error(error: Exception, *, with_position: bool = True) -> str:
+    """Return what is wrong with a document, after the line and the column if the parser knows them."""
+    if isinstance(error, MemoryError):
+        return str(TermTooLong())
+    if not isinstance(error, SyntaxError):
+        return str(error)[: 2 * _MAX_REASON_CHARS]  # a `ContextError` has a URL twice, and ends with the remedy
+    if "LoadDocumentCallback" in error.msg:
+        return "it links to a @context that is not fetched here: write the context into the document"
+    reason = _POSITION_REGEX.sub("", error.msg)[:_MAX_REASON_CHARS]
+    return f"line {error.lineno}, column {error.offset}: {reason}" if error.lineno and with_position else reason

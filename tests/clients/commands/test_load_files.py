@@ -1,0 +1,76 @@
+"""`triplewire load` with standard input, invalid statements and linked contexts."""
+
+from __future__ import annotations
+
+import bz2
+import io
+import json
+import re
+import zipfile
+
+import pytest
+
+from triplewire.clients import cli
+
+LINES = b'_:a <a:p> "1" .\n<http://e/#a]> <a:p> "2" .\n<a:s> <a:p> "3 .\n_:a <a:q> "4" .\n'
+CONTEXT = '{"@context": {"@vocab": "a:"}}'
+
+
+def load(fake, *arguments):
+    return cli.run(["load", "--url", fake.http, *map(str, arguments)])
+
+
+def test_standard_input_may_be_compressed_and_have_graphs(fake, monkeypatch):
+    data = bz2.compress(b"<a:s> <a:p> _:b .\n_:b <a:p> <a:o> <a:g> .\n")
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
+    assert load(fake, "-") == 0
+    assert fake.store.query("ASK { <a:s> <a:p> ?b GRAPH <a:g> { ?b <a:p> <a:o> } }")
+
+
+def test_error_names_the_option_which_lists_and_counts_the_invalid_lines(fake, tmp_path, capsys):
+    (tmp_path / "a.nt").write_bytes(LINES)
+    for target in (["--url", fake.http], ["--data", str(tmp_path / "data")]):
+        assert cli.run(["load", *target, str(tmp_path / "a.nt")]) == 1
+        assert "--skip-invalid" in capsys.readouterr().err
+        assert cli.run(["load", *target, str(tmp_path / "a.nt"), "--skip-invalid", "--batch-bytes=1"]) == 0
+        errors = capsys.readouterr().err
+        assert re.findall(r"a\.nt:(\d+):", errors) == ["2", "3"]
+        assert errors.splitlines()[-1].startswith("2 ")
+    assert len(fake.store) == 2
+    assert fake.store.query("ASK { ?a <a:p> '1'; <a:q> '4' }")
+
+
+@pytest.mark.parametrize(("name", "data"), [("a.ttl", LINES), ("a.nt", b"PREFIX a: <a:>\na:s a:p 1 .")])
+def test_file_that_skipping_cannot_repair_fails_before_anything_is_loaded(fake, tmp_path, capsys, name, data):
+    (tmp_path / "good.nt").write_bytes(b"<a:s> <a:p> <a:o> .")
+    (tmp_path / name).write_bytes(data)
+    assert load(fake, tmp_path / "good.nt", tmp_path / name, "--skip-invalid") == 1
+    assert "--format" in capsys.readouterr().err
+    assert len(fake.store) == 0
+
+
+def test_cut_off_file_leaves_nothing_in_a_directory(tmp_path, capsys):
+    lines = b"".join(b"<a:s> <a:p> <a:%d> .\n" % number for number in range(20_000))
+    (tmp_path / "a.nt.bz2").write_bytes(bz2.compress(lines, 1)[:-20])
+    (tmp_path / "empty.nt").touch()
+    data = str(tmp_path / "data")
+    assert cli.run(["load", "--data", data, str(tmp_path / "empty.nt"), str(tmp_path / "a.nt.bz2")]) == 1
+    assert "a.nt.bz2" in capsys.readouterr().err
+    assert cli.run(["export", "--data", data]) == 0
+    assert not capsys.readouterr().out
+
+
+def test_contexts_come_from_neighboring_files_archives_and_the_option(fake, tmp_path, capsys):
+    url = f"{fake.http}/context?v=1"
+    (tmp_path / "context.jsonld").write_text(CONTEXT)
+    for name, link in (("near", "context.jsonld"), ("far", url)):
+        (tmp_path / f"{name}.jsonld").write_text(json.dumps({"@context": link, "@id": "a:s", "p": name}))
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr("d/a.jsonld", json.dumps({"@context": "../c.json", "@id": "a:s", "p": "zipped"}))
+        archive.writestr("c.json", CONTEXT)
+    files = [tmp_path / name for name in ("near.jsonld", "far.jsonld", "a.zip")]
+    assert load(fake, *files) == 1
+    assert f"--context '{url}=FILE'" in capsys.readouterr().err
+    assert len(fake.store) == 0
+    assert load(fake, *files, "--context", f"{url}={tmp_path / 'context.jsonld'}") == 0
+    assert fake.store.query("ASK { <a:s> <a:p> 'near', 'far', 'zipped' }")
