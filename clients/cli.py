@@ -57,6 +57,7 @@ COMMANDS_BY_HELP_SECTION = {
     },
     "Read and watch": {
         "query": LazyCommand(".query", "Evaluate a SPARQL query"),
+        "export": LazyCommand(".export", "Write the dataset or one graph as RDF"),
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
         "points": LazyCommand(".points", "Read and correct the points of a history"),
