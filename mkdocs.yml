@@ -104,6 +104,7 @@ nav:
       - use/named-updates.md
       - use/fastapi.md
       - use/agents.md
+      - use/other-tools.md
   - Operate:
       - run/deploy.md
       - run/security.md

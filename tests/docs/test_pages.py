@@ -21,7 +21,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 # The generated pages have signatures and usage lines, which cannot be run.
 WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
-WITH_OWN_TEST = {TUTORIAL, DOCS / "use" / "react.md"}
+WITH_OWN_TEST = {TUTORIAL, DOCS / "use" / "react.md", DOCS / "use" / "other-tools.md"}
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   TOML with `.append` is added to the end of its file.
   JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
 - `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text
-  counts as output. With `.file` it is only saved, as is `tsx`.
+  counts as output. With `.file` it is only saved, as are `tsx`, `js` and `java`.
 - `text` with `.output` lists the lines that the programs started so far must have printed.
 
 In expected output, `…` matches anything.
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 ROOT = Path(__file__).parents[2]
-LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "tsx", "text"}
+LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "tsx", "js", "java", "text"}
 _PORTS = {
     "--http-port": 8000,
     "--ws-port": 9000,
@@ -122,7 +122,7 @@ class PageRun:
                 self._serve(command[2:])
         elif block.text.startswith(("uvicorn", "python3 -m http.server", "npx vite --host")):
             *command, documented_port = block.text.split()
-            port = self.ports[int(documented_port)] = free_port()
+            port = self.ports.setdefault(int(documented_port), free_port())
             self._start([*command, str(port)])
             wait_until(lambda: is_listening(port))
             self.site_url = f"http://localhost:{port}"
@@ -185,6 +185,8 @@ class PageRun:
 
     def _tsx(self, block: FencedBlock) -> None:
         (self.directory / block.title).write_text(self._substitute_addresses(block.text), encoding="utf-8")
+
+    _js = _java = _tsx
 
     def _text(self, block: FencedBlock) -> None:
         if "output" not in block.classes:
