@@ -121,10 +121,14 @@ nav:
       - reference/shacl.md
       - reference/http.md
       - reference/websocket.md
+      - reference/access.md
       - reference/connectors.md
       - reference/history.md
       - reference/mapping.md
       - reference/dashboard-file.md
+      - reference/jsap.md
+      - reference/streams.md
+      - reference/relays.md
       - reference/health.md
       - reference/performance.md
       - reference/settings.md

@@ -1,4 +1,4 @@
-"""Incremental parser for Ztreamy's native event format (docs/use/streams.md).
+"""Incremental parser for Ztreamy's native event format (docs/reference/streams.md).
 
 Lines end with CRLF; a bare LF is tolerated. There is no separator between events or after the last one. An empty line
 at the start of an event is rejected, because it would break Ztreamy's own clients.

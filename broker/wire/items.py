@@ -1,4 +1,4 @@
-"""Stream events (`Item`), and their encoding in Ztreamy's native format (docs/use/streams.md).
+"""Stream events (`Item`), and their encoding in Ztreamy's native format (docs/reference/streams.md).
 
 ::
 

@@ -1,6 +1,6 @@
 """Requests on the stream port: their target, format, replay parameters and body.
 
-The rules follow Ztreamy wherever a client could depend on them (docs/use/streams.md), but are more
+The rules follow Ztreamy wherever a client could depend on them (docs/reference/streams.md), but are more
 tolerant: a header without a usable value is ignored.
 """
 

@@ -94,7 +94,7 @@ def test_browser_is_forwarded_only_from_old_addresses(book):
     destinations = {
         "use/rdflib.html": "use/python.html#rdflib",
         "run/registry.html#unknown": "run/relays.html#stream-registry",
-        "run/registry.html#failures": "run/relays.html#failures-of-the-registry",
+        "run/registry.html#failures": "reference/relays.html#failures-of-the-registry",
         "concepts.html#older-names": "reference/settings.html#older-names",
         "use/history.html#settings": "reference/settings.html#historyvalues",
         "use/history.html#record-a-value": "use/history.html#record-readings",
