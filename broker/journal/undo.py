@@ -2,6 +2,8 @@
 
 Cutting off the journal would use sequence numbers again, and histories, outputs, archives and idempotency keys all
 refer to those. To each of them, the additional record is an ordinary update.
+
+`undo_plan.py` undoes a single record, and uses the same `NetChange` to learn what has happened since.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
@@ -44,6 +46,24 @@ class UndoRecord:
     sequence: int
     added_count: int
     removed_count: int
+
+
+@dataclass(slots=True)
+class NetChange:
+    """The N-Quads lines that a dataset has lost and gained in a run of records. To undo the run, swap the two.
+
+    A record lists exactly the quads that it changes, and equal quads are equal lines.
+    """
+
+    lost: set[bytes] = field(default_factory=set)
+    gained: set[bytes] = field(default_factory=set)
+
+    def add(self, deleted: set[bytes], inserted: set[bytes]) -> None:
+        """Extend the run by the lines of its next record."""
+        self.lost |= deleted - self.gained
+        self.gained -= deleted
+        self.gained |= inserted - self.lost
+        self.lost -= inserted
 
 
 def find_earlier_state(directory: Path, point: PointInTime) -> EarlierState:
@@ -103,7 +123,7 @@ def undo_later_records(directory: Path, state: EarlierState) -> UndoRecord | Non
         JournalDamaged: The journal is damaged.
     """
     with closing(Journal.open(directory, JournalConfig())) as journal:
-        delta = _compute_undoing_delta(directory, state)
+        delta = compute_undoing_delta(directory, state)
         if not (delta.inserted or delta.deleted or delta.created_graphs or delta.dropped_graphs):
             return None
         sequence = journal.append(delta, _UNDO_CLIENT, time.time())
@@ -111,26 +131,21 @@ def undo_later_records(directory: Path, state: EarlierState) -> UndoRecord | Non
     return UndoRecord(sequence, len(delta.inserted), len(delta.deleted))
 
 
-def _compute_undoing_delta(directory: Path, state: EarlierState) -> QuadDelta:
-    # A record lists exactly the quads that it changes, and equal quads are equal lines.
-    lost_lines: set[bytes] = set()
-    gained_lines: set[bytes] = set()
+def compute_undoing_delta(directory: Path, state: EarlierState, up_to: int | None = None) -> QuadDelta:
+    """Return the delta that leads from record `up_to`, or from the last one, back to `state`."""
+    change = NetChange()
     graphs = set(state.graphs)
-    for record in iter_journal_records(directory, state.sequence):
+    for record in iter_journal_records(directory, state.sequence, up_to):
         deleted = set(record.deleted_nquads.splitlines(keepends=True))
-        inserted = set(record.inserted_nquads.splitlines(keepends=True))
-        lost_lines |= deleted - gained_lines
-        gained_lines -= deleted
-        gained_lines |= inserted - lost_lines
-        lost_lines -= inserted
+        change.add(deleted, set(record.inserted_nquads.splitlines(keepends=True)))
         graphs.difference_update(record.dropped_graphs)
         graphs.update(record.created_or_written_graphs)
     return JournalRecord(
         sequence_number=0,
         time_ms=0,
         client=_UNDO_CLIENT,
-        inserted_nquads=b"".join(lost_lines),
-        deleted_nquads=b"".join(gained_lines),
+        inserted_nquads=b"".join(change.lost),
+        deleted_nquads=b"".join(change.gained),
         created_or_written_graphs=_select_iris(state.graphs - graphs),
         dropped_graphs=_select_iris(graphs - state.graphs),
     ).to_quad_delta()

@@ -9,11 +9,12 @@ from __future__ import annotations
 import contextlib
 import shutil
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.connector_kinds import FEED
 from triplewire.broker.dataset.epochs import start_epoch_after
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import copy_earlier_segments, create_backup_directory
@@ -25,6 +26,7 @@ from triplewire.broker.runtime.files import fsync_folder_recursively, set_aside
 from triplewire.broker.server.access.state_folders import choose_umask
 
 from .directory import BrokerFileCopier, check_can_be_copied, copy_with_epochs
+from .feeds import reset_undone_feeds
 from .manifest import MANIFEST_FILE_NAME, read_manifest
 from .side_files import (
     SHARED_STATE_FILE_NAME,
@@ -48,12 +50,14 @@ class RestoreReport:
         undo_record: The record that has taken the dataset back, if one was needed.
         notes: Messages about the state beside the dataset.
         oldest_history_sequence: The oldest record that the restored histories need to catch up, if they need any.
+        reset_feeds: The feeds that will apply their present documents again.
     """
 
     sequence: int
     undo_record: UndoRecord | None
     notes: list[str]
     oldest_history_sequence: int | None = None
+    reset_feeds: Sequence[str] = ()
 
 
 def restore_directory(
@@ -72,7 +76,14 @@ def restore_directory(
         copy_earlier_segments(source, target)  # for the followers and archives that are behind
         label = "also restored" if copy.undo_record is None else "only the dataset went back; copied unchanged"
         notes = [*_describe_side_files(target, label), *copy.notes, *place_outside_state(target, config)]
-    return replace(copy, notes=notes)
+        reset_feeds = list(copy.reset_feeds)
+        if copy.undo_record is not None:
+            feeds = {name: each for name, each in config.inputs.items() if each.kind is FEED}
+            outside_files = list_side_files(None, Config(store=config.store, inputs=feeds))
+            outside_feeds, failures = reset_undone_feeds(outside_files, target, copy.sequence)
+            reset_feeds += outside_feeds
+            notes += failures
+    return replace(copy, notes=notes, reset_feeds=sorted(set(reset_feeds)))
 
 
 @contextlib.contextmanager
@@ -95,7 +106,11 @@ def create_restored_copy(
             start_epoch_after(target, epochs, last_sequence)
         undo_record = None if state is None else undo_later_records(target, state)
         sequence = last_sequence if state is None else state.sequence
-        yield RestoreReport(sequence, undo_record, losses, copier.oldest_history_sequence)
+        reset_feeds: list[str] = []
+        if undo_record is not None:
+            reset_feeds, failures = reset_undone_feeds(list_side_files(target), target, sequence)
+            losses += failures
+        yield RestoreReport(sequence, undo_record, losses, copier.oldest_history_sequence, reset_feeds)
 
 
 @contextlib.contextmanager

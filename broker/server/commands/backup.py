@@ -127,7 +127,9 @@ def restore(
     """Create a data directory from SOURCE, which is a backup or another data directory, and stays unchanged.
 
     With --at, one more update takes the dataset back to that time. Histories, clients, invitations, streams and
-    connectors do not go back: they continue from where they are in SOURCE.
+    connectors do not go back: they continue from where they are in SOURCE. Outputs send the changes when the broker
+    starts; with the broker's settings, the command shows their messages first. To take back one update and keep the
+    later ones, use `triplewire undo`.
 
     With the broker's settings, state that they place elsewhere is put there, unless that place already has state. With
     the settings of brokers on Kafka, the backup is written to their topics, which must be unused. That also moves a
@@ -151,10 +153,12 @@ def restore(
             _restore_to_kafka(source, config, partial=partial)
             return
         target, next_step = config.journal.topic, "start the brokers"
+        _warn_of_effects(source, at, config)
         report = move_to_topics(config, source, at, partial=partial)
     else:
         target = str(_get_data_directory(loaded))
         next_step = f"start with --data {target}"
+        _warn_of_effects(source, at, config)
         report = restore_directory(source, Path(target), config, at, partial=partial)
     print(f"{target}: the dataset as after {describe_record(source, report.sequence)}")
     if (undo := report.undo_record) is not None:
@@ -162,9 +166,19 @@ def restore(
             f"record {undo.sequence} undoes {format_count(undo.sequence - 1 - report.sequence, 'later record')}:"
             f" {format_count(undo.added_count, 'quad')} added, {undo.removed_count:,} removed"
         )
+    for name in report.reset_feeds:
+        print(f"the feed {name} will apply its present document again")
     print(*report.notes, f"stop the old broker if it still runs, and {next_step}", sep="\n")
     if isinstance(at, datetime):
         warn_of_clock_anomaly(find_clock_anomaly(source, report.sequence))
+
+
+def _warn_of_effects(source: Path, at: PointInTime | None, config: Config) -> None:
+    if at is not None:
+        from triplewire.broker.server.backup.effects import describe_effects
+
+        for line in describe_effects(source, at, config):
+            print(line, file=sys.stderr)
 
 
 def _restore_to_kafka(source: Path, config: Config, *, partial: bool) -> None:

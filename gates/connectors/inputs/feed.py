@@ -7,6 +7,8 @@ key, so the store decides whether it was applied, also after a crash or a takeov
 - A document that returns after another one is applied again, but not if the other one is still set aside.
 - After a correction of the update, the current document is applied again. Another URL or interval has no such effect.
   The document's set-aside elements are then deleted.
+- After a restore that has undone one of the feed's updates, the current document is applied again, because the restore
+  makes the state file forget it.
 - A document that is set aside is tried again after each start and reload, and replaces its stored copy. The
   operator's retry waits for that, so that the two do not both apply it.
 """

@@ -86,6 +86,15 @@ class WebhookBodyTemplate:
         return encoders
 
 
+def compile_body_templates(path: str, config: OutputConfig, parser: TemplateParser) -> dict[str, WebhookBodyTemplate]:
+    """Compile an output's `body` and `body_removed`, as far as they are set. Raise `ConfigError` for a mistake."""
+    return {
+        name: WebhookBodyTemplate(f"{path}.{name}", text, config, parser)
+        for name, text in (("body", config.body), ("body_removed", config.body_removed))
+        if text
+    }
+
+
 def _read_charset(path: str, content_type: str) -> str:
     """Return Python's name of the charset that `content_type` declares. The default is UTF-8."""
     header = Message()

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from triplewire.broker.shared_state import StateSession
+from triplewire.gates.connectors.fingerprints import FEED_ID_PREFIX
 from triplewire.gates.connectors.message import InputMessage
 
 from .losses import LOSS_SCHEMA, InputLosses
@@ -125,6 +126,21 @@ class InputConnectorStateFile(ConnectorStateFile):
                 return False
             self._database.execute("INSERT OR REPLACE INTO taken (mark, key) VALUES (?, ?)", (delivery_id, row[1]))
         return True
+
+    def list_feed_keys(self) -> list[str]:
+        """Return the idempotency keys of a feed's recent documents. Raise `StoreError` if the file cannot be read."""
+        with self._translate_sqlite_errors():
+            rows = self._database.execute("SELECT key FROM taken WHERE mark LIKE ?", (f"{FEED_ID_PREFIX}%",))
+            return [key for (key,) in rows]
+
+    def forget_last_document(self) -> None:
+        """Make a feed treat its next document as new. Raise `StoreError` if the file cannot be written."""
+        with self._transaction("FULL"):
+            (mark,) = self._database.execute("SELECT mark FROM taken ORDER BY place DESC LIMIT 1").fetchone()
+            # This delivery still names the feed, but has the digest of no document.
+            self._database.execute(
+                "INSERT OR REPLACE INTO taken (mark, key) VALUES (?, '')", (f"{mark.partition(' ')[0]} undone",)
+            )
 
     def has_had_mqtt_session(self) -> bool:
         """Return whether an MQTT server has ever confirmed a subscription of the input.

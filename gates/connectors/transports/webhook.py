@@ -23,7 +23,7 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.redaction import describe_unreadable_secret
 from triplewire.gates.connectors.events import OutputEvent
-from triplewire.gates.connectors.outputs.body import WebhookBodyTemplate
+from triplewire.gates.connectors.outputs.body import compile_body_templates
 from triplewire.gates.connectors.outputs.placeholders import SparqlJsonRow, TemplateParser
 from triplewire.gates.connectors.outputs.request_head import HeaderTemplate, UnusableValueError, UrlTemplate
 from triplewire.gates.connectors.outputs.sink import (
@@ -90,11 +90,7 @@ class WebhookSink:
             name: HeaderTemplate(f"{path}.headers.{name}", name, value, parser)
             for name, value in config.headers.items()
         }
-        self._bodies = {
-            name: WebhookBodyTemplate(f"{path}.{name}", text, config, parser)
-            for name, text in (("body", config.body), ("body_removed", config.body_removed))
-            if text
-        }
+        self._bodies = compile_body_templates(path, config, parser)
         self.template_warnings = parser.warnings
         self.template_variables = {
             **dict.fromkeys(self._url.variables, "url"),
