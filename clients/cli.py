@@ -67,10 +67,11 @@ COMMANDS_BY_HELP_SECTION = {
     "Back up and restore": {
         "backup": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.backup", "Copy all state of a broker while it runs"),
         "verify": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.backup", "Check a backup or a data directory"),
+        "undo": LazyCommand(".undo", "Take back one update on a running broker"),
         "restore": LazyCommand(
             f"{_SERVER_COMMANDS_PACKAGE}.backup", "Restore a backup, or the state at an earlier time"
         ),
-        "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Print past changes, or export the dataset"),
+        "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Find past changes, or export the dataset"),
         "archive": LazyCommand(".history.archive", "Archive changes as Parquet files, and query them"),
     },
     "Give access": {

@@ -132,8 +132,7 @@ class UpdateForwarder:
             UnsupportedOperation: `follow.updates` forbids forwarding.
             BrokerError: The leader rejected the write or is unreachable, or the change was not replicated in time.
         """
-        if self._config.updates == "refuse":
-            raise UnsupportedOperation(f"this broker follows {self._leader_url}: send updates there (follow.updates)")
+        self._check_may_forward()
         if isinstance(request, HistoryEditRequest):
             return await self._forward_history_edit(request)
         assert isinstance(request, Update | GraphStoreWrite)
@@ -208,6 +207,28 @@ class UpdateForwarder:
         headers = build_traceparent_headers() | {LAST_SEQUENCE_HEADER: "?1"}
         response = await _await_response(self._http.post(self._journal_url + subpath, content=content, headers=headers))
         return await self._read_after_replication(response)
+
+    async def post_long_request(self, subpath: str, content: bytes, write: Update | None = None) -> bytes:
+        """Post like `post_to_journal_route`, but wait for as long as the leader needs to read its journal.
+
+        `write` has the idempotency key and the author of a request that changes the dataset.
+
+        Raises:
+            UnsupportedOperation: The leader lacks the path, or `follow.updates` forbids forwarding `write`.
+        """
+        if write is not None:
+            self._check_may_forward()
+        headers = build_traceparent_headers() if write is None else _build_headers(write)
+        timeout = httpx.Timeout(self._config.timeout_s, read=None)
+        url = self._journal_url + subpath
+        response = await _await_response(self._http.post(url, content=content, headers=headers, timeout=timeout))
+        if response.status_code in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:
+            raise UnsupportedOperation(f"{self._leader_url} cannot search or undo records; upgrade it first")
+        return await self._read_after_replication(response)
+
+    def _check_may_forward(self) -> None:
+        if self._config.updates == "refuse":
+            raise UnsupportedOperation(f"this broker follows {self._leader_url}: send updates there (follow.updates)")
 
     async def _read_after_replication(self, response: httpx.Response) -> bytes:
         if response.status_code != httpx.codes.OK:

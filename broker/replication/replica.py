@@ -42,7 +42,7 @@ from .integrity import TopicInspector, TopicSurvey, describe_lost_records
 from .local_copy import LocalCopy
 from .shared_writes import ElectedWriterRouter
 from .snapshots import TopicContent
-from .topic import KAFKA_TIMEOUT_S, JournalProducer, JournalRepublished, create_mark
+from .topic import KAFKA_TIMEOUT_S, JournalProducer, JournalRepublished, create_mark, find_offset_before_record
 from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
 from .writer import JournalWriter, publish_new_generation
 from .writer_probe import WriterProbe
@@ -147,40 +147,51 @@ class KafkaReplica:
     async def read_past_records(self, first: int, last: int, not_before_ms: int) -> AsyncGenerator[JournalRecord, None]:
         """Yield the records `first` to `last`, which the dataset has. Wait for Kafka if needed.
 
-        `not_before_ms` is a time at which the search for the first record can start.
+        `not_before_ms` is a time at which the search for the first record can start, or 0. If `first` is 0, the records
+        begin with the first one that the search finds.
 
         Raises:
             Gone: The topic no longer has one of them.
         """
-        partition = self._topics.journal_records_partition
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
-                async with contextlib.AsyncExitStack() as stack:
-                    consumer = await self._topics.open_consumer()
-                    stack.push_async_callback(close_consumer, consumer)
-                    times = {partition: max(0, not_before_ms - _MAX_CLOCK_DIFFERENCE_MS)}
-                    oldest = (await consumer.offsets_for_times(times))[partition]
-                    start = self._survey.journal_range.start if oldest is None else oldest.offset
-                    async for messages in read_message_batches(
-                        consumer, partition, start, self.copy.position.next_offset
-                    ):
-                        for record in (
-                            parse_journal_record_message(message) for message in messages if message.key is None
-                        ):
-                            if record.sequence_number > first:
-                                raise Gone(f"the topic no longer has record {first}")
-                            if record.sequence_number == first:
-                                yield record
-                                if first == last:
-                                    return
-                                first += 1
+                async with contextlib.aclosing(self._read_records_near(first, not_before_ms)) as records:
+                    async for record in records:
+                        first = first or record.sequence_number
+                        if record.sequence_number > first:
+                            raise Gone(f"the topic no longer has record {first}")
+                        if record.sequence_number == first <= last:
+                            yield record
+                            first += 1
+                        if first > last:
+                            return
+                if not first:
+                    return
                 raise Gone(f"the topic no longer has record {first}")
             except (OffsetOutOfRangeError, StoreError) as error:
                 raise Gone(f"record {first} can't be read: {describe_error(error)}") from error
             except (KafkaError, OSError) as error:
                 self._report_error(f"waiting for Kafka: {describe_error(error)}")
             await asyncio.sleep(backoff.next_delay_s())
+
+    async def _read_records_near(self, first: int, not_before_ms: int) -> AsyncGenerator[JournalRecord, None]:
+        """Yield the committed records from a little before a time, or without a time from before record `first`."""
+        partition = self._topics.journal_records_partition
+        consumer = await self._topics.open_consumer()
+        try:
+            times = {partition: max(0, not_before_ms - _MAX_CLOCK_DIFFERENCE_MS)}
+            oldest = (await consumer.offsets_for_times(times))[partition]
+            start = self._survey.journal_range.start if oldest is None else oldest.offset
+            end = self.copy.position.next_offset
+            if first and not not_before_ms:
+                start = await find_offset_before_record(consumer, partition, first, start, end)
+            async for messages in read_message_batches(consumer, partition, start, end):
+                for message in messages:
+                    if message.key is None:
+                        yield parse_journal_record_message(message)
+        finally:
+            await close_consumer(consumer)
 
     async def _reload(self) -> None:
         content = await self._load_topics()

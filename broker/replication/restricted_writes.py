@@ -107,7 +107,8 @@ class RestrictedWriteGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the write, and respond as the Graph Store does. The forwarder hides what its client may not learn."""
         require_forwarder(request)
-        write: Any = attach_author(decode_restricted_write(await request.read_text()), request)
+        write: Any = decode_restricted_write(await request.read_text())
+        write = attach_author(write, request)
         if (key := read_idempotency_key(request)) is not None:
             write = key.attach_to_write_request(write, request.client_access, "")
         if isinstance(write, GraphStoreWrite):

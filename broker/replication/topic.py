@@ -13,6 +13,7 @@ Readers see only committed messages.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
 import zlib
 from collections.abc import Sequence
@@ -25,7 +26,7 @@ from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.kafka import close_producer
-from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message
+from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
 
 from .topic_admin import MAX_MESSAGE_BYTES
 
@@ -38,6 +39,7 @@ MAX_BATCH_BYTES = 512 * 1024
 _OXIGRAPH_VERSION_HEADERS = [("writer", OXIGRAPH_VERSION.encode())]
 _TRANSACTION_TIMEOUT_MS = 60_000
 _STORED_OVERHEAD_BYTES = 100
+_MAX_SCANNED_OFFSETS = 5000
 
 
 class JournalRepublished(Exception):
@@ -117,6 +119,29 @@ def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: boo
             f"the topic {message.topic} has record {record.sequence_number} after record {position.sequence}"
         )
     return record
+
+
+async def find_offset_before_record(
+    consumer: Any, partition: TopicPartition, sequence: int, start: int, end: int
+) -> int:
+    """Return an offset from `start` on that is shortly before a record, by bisection. Raises `KafkaError`."""
+    while end - start > _MAX_SCANNED_OFFSETS:
+        middle = (start + end) // 2
+        next_sequence = await _read_next_sequence_number(consumer, partition, middle, end)
+        if next_sequence is not None and next_sequence <= sequence:
+            start = middle
+        else:
+            end = middle
+    return start
+
+
+async def _read_next_sequence_number(consumer: Any, partition: TopicPartition, start: int, end: int) -> int | None:
+    async with contextlib.aclosing(read_message_batches(consumer, partition, start, end)) as batches:
+        async for messages in batches:
+            for message in messages:
+                if message.key is None:
+                    return parse_journal_record_message(message).sequence_number
+    return None
 
 
 class JournalProducer:

@@ -35,6 +35,7 @@ from .explain.text_explainer import explain_patterns, explain_removals
 from .parts.named_updates import NamedUpdatesPart
 from .parts.section_digests import SectionChanges
 from .query_analyzers import choose_query_analyzer
+from .records.routes import add_record_routes
 from .streams.broker_streams import BrokerEventStreams
 from .wiring import Broker
 
@@ -148,6 +149,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     )
     router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE, also_admits=Caller.ANONYMOUS)
     _add_replication_routes(broker, router, query_gate, digests)
+    add_record_routes(router, broker.context, lambda: broker.config)
     for part in broker.applier.parts:
         part.add_routes(router)
     _add_explain_routes(broker, router)

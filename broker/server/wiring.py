@@ -86,6 +86,7 @@ class Broker:
             get_prefixes=lambda: store.sparql_config.prefixes,
         )
         context = PartContext(config, engine, self.replication, access_control, self.supervisor, self.gate_wrappers)
+        self.context = context
         can_reload = source is not None and source.find_unrepeatable_file() is None
         self.applier: SettingsApplier = SettingsApplier(context, can_reload=can_reload)
         self.running_order = RunningOrder(context, self.applier, self.streams, CatchUp(context, self.applier))

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import sys
 
 import click
 
-from triplewire.broker.config import PathsConfig
-from triplewire.broker.errors import ConnectionLost, format_reason
-
 from .broker_lists import SeveralUrls
-from .common import CredentialAndTlsOptions, broker_options, fetch_authorization_headers
+from .common import CredentialAndTlsOptions, broker_options
 from .help import SectionedCommand, format_examples
+from .journal_requests import JournalEndpoint, journal_path_option
 
 
 @click.command(
@@ -21,31 +20,12 @@ from .help import SectionedCommand, format_examples
 )
 @broker_options("The broker that still has the dataset.", several_urls=SeveralUrls.REFUSE)
 @click.option("--force", is_flag=True, help="Republish even if updates that this broker lacks are lost.")
-@click.option("--path", default=PathsConfig().journal, show_default=True, help="The broker's paths.journal.")
+@journal_path_option
 def republish(url: str, path: str, access: CredentialAndTlsOptions, *, force: bool) -> None:
     """Replace the content of the Kafka topics with the dataset of a running broker. The other brokers then load it."""
-    import httpx
-
-    from triplewire.broker.outbound.http import create_http_client
-
-    headers = fetch_authorization_headers(url, access)
-    settings = access.apply_tls_options()
-    timeout = httpx.Timeout(settings.timeout_s, read=None)  # a large dataset takes long
+    endpoint = JournalEndpoint(url, path, access, "is not a broker with journal.kafka")
+    body = endpoint.post(f"/republish?force={json.dumps(force)}")
     try:
-        with create_http_client(timeout=timeout, ca_file=settings.ca_file, verify=settings.verify) as http:
-            response = http.post(
-                f"{url.rstrip('/')}{path}/republish",
-                params={"force": force},
-                headers=headers,
-            )
-    except (httpx.HTTPError, httpx.InvalidURL) as error:
-        raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
-    if response.status_code == httpx.codes.NOT_FOUND:
-        raise click.ClickException(f"{url} is not a broker with journal.kafka")
-    try:
-        document = response.json()
-        if not response.is_success:
-            raise click.ClickException(document["error_description"])
-        print(f"republished the dataset up to record {document['sequence']}", file=sys.stderr)
+        print(f"republished the dataset up to record {json.loads(body)['sequence']}", file=sys.stderr)
     except (ValueError, KeyError, TypeError):
-        raise click.ClickException(f"{url} answered {response.status_code} {response.text:.200}") from None
+        raise endpoint.describe_wrong_response(body) from None

@@ -1,16 +1,13 @@
-"""The command `triplewire journal`, which prints the records of a data directory and exports its dataset."""
+"""The command `triplewire journal`, which prints a broker's records and exports its dataset."""
 
 from __future__ import annotations
 
-import json
 import sys
-from datetime import UTC, datetime
 from pathlib import Path
 
 import click
 
 from triplewire.broker.journal.point_in_time import PointInTime
-from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.privacy import find_umask_like, tighten_umask
 from triplewire.clients.commands.help import GroupWithLegacyCommands, format_examples
 from triplewire.clients.commands.republish import republish
@@ -23,68 +20,16 @@ from .backup import (
     print_backup_report,
     warn_of_clock_anomaly,
 )
+from .journal_dump import dump
 from .serve import config_option, config_override_option
 
 
-@click.group(cls=GroupWithLegacyCommands, commands=[republish])
+@click.group(cls=GroupWithLegacyCommands, commands=[dump, republish])
 def journal() -> None:
-    """Print the changes in a broker's data directory, or export its dataset, also while the broker runs.
+    """Find and print a broker's past changes, or export its dataset, also while the broker runs.
 
-    See also `triplewire backup`, `verify` and `restore`.
+    See also `triplewire undo`, `backup`, `verify` and `restore`.
     """
-
-
-@journal.command(
-    short_help="Print the changes in order",
-    epilog=format_examples("triplewire journal dump data --after 1000"),
-)
-@directory_argument
-@click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
-@click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
-@click.option(
-    "--format",
-    "format_",
-    type=click.Choice(["text", "json"]),
-    default="text",
-    show_default=True,
-    help="Format of the output.",
-)
-def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
-    """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record."""
-    from triplewire.broker.journal import inspection
-
-    for record in inspection.iter_journal_records(directory, after, up_to):
-        sys.stdout.write(_format_record_as_text(record) if format_ == "text" else _format_record_as_json(record))
-
-
-def _format_record_time(record: JournalRecord) -> str:
-    timestamp = datetime.fromtimestamp(record.time_ms / 1000, UTC)
-    return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def _format_record_as_text(record: JournalRecord) -> str:
-    author = f" by {record.client}" if record.client else ""
-    if record.history_edit:  # its arguments can be thousands of points
-        author = f" {record.history_edit.splitlines()[0]}"
-    parts = [f"# {record.sequence_number} {_format_record_time(record)}{author}\n"]
-    parts += [f"- GRAPH {graph}\n" for graph in record.dropped_graphs]
-    parts += [f"- {line}\n" for line in record.deleted_nquads.decode().splitlines()]
-    parts += [f"+ {line}\n" for line in record.inserted_nquads.decode().splitlines()]
-    parts += [f"+ GRAPH {graph.value}\n" for graph in record.to_quad_delta().created_graphs]
-    return "".join(parts)
-
-
-def _format_record_as_json(record: JournalRecord) -> str:
-    document = {
-        "sequence": record.sequence_number,
-        "time": _format_record_time(record),
-        "client": record.client,
-        "added": record.inserted_nquads.decode().splitlines(),
-        "removed": record.deleted_nquads.decode().splitlines(),
-        "createdGraphs": sorted(graph.value for graph in record.to_quad_delta().created_graphs),
-        "droppedGraphs": list(record.dropped_graphs),
-    }
-    return json.dumps(document, ensure_ascii=False) + "\n"
 
 
 @journal.command(

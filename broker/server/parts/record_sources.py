@@ -1,4 +1,4 @@
-"""Access to the earlier records of a broker's journal, wherever that is, for the thread that prepares a history."""
+"""Access to the earlier records of a broker's journal, wherever that is, for a thread that reads them."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def _read_through_event_loop(
         while batch := _wait_for_batch(asyncio.run_coroutine_threadsafe(read_batch(), loop), check_canceled):
             yield from batch
     except TimeoutError:
-        raise Overloaded("a history needs earlier records, but the leader or Kafka does not answer") from None
+        raise Overloaded("earlier records are needed, but the leader or Kafka does not answer") from None
     finally:
         asyncio.run_coroutine_threadsafe(close(), loop).result()
 

@@ -1,0 +1,312 @@
+"""Planning the update that takes back one record, while the later records stay.
+
+Theory of operation. The plan is made from the journal, without the dataset, so the same records give the same plan. It
+starts as the record's asserted quads, reversed: the deleted ones are *restorations*, and the inserted ones *removals*.
+The later records then decide what is left of it, for each *property*, which is a subject, a predicate and a graph:
+
+    since the record                                   the plan
+    a quad is back, or gone, as the undo wants it      drops the quad
+    a quad has changed, and has then changed back      leaves the quad alone, because someone has set it again
+    the property has gained a value, or one that       leaves the whole property alone if it has restorations, because
+    the record inserted has changed                    those would stand beside their successor
+
+Values that a property had all along do not matter. Nor do two later records of which one undoes the other, so several
+records can be undone, newest first.
+
+Quads that only make sense together are left alone together: a blank node's description with the link to that node, the
+values that the record replaced along with a time, and the time with which a history records a value. Otherwise a value
+would meet the time of another one, and look like a reading that no sensor has sent.
+
+Quads are N-Quads lines here, and are parsed only if a later record concerns them, because a record can be large.
+"""
+
+from __future__ import annotations
+
+import io
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from triplewire.broker.derived_graphs import is_derived_graph
+from triplewire.broker.errors import Conflict, RequestTooLarge
+from triplewire.broker.model import GraphName
+from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.wire.records import ConflictRule
+
+from .asserted_lines import parse_line, select_asserted_lines
+from .authors import read_author
+from .quad_lines import parse_graph_name
+from .record import JournalRecord
+from .undo import NetChange
+
+MAX_UNDONE_QUADS = 1_000_000  # a plan takes about 500 bytes for each
+_MAX_REMEMBERED_CHANGES = 100  # of one quad
+_TIME_DATATYPE_TEXT = f'"^^<{XSD}dateTime'.encode()
+
+
+class Property(NamedTuple):
+    """The place of a value. The subject and the predicate are as in N-Quads."""
+
+    subject: bytes
+    predicate: bytes
+    graph: GraphName
+
+    @classmethod
+    def of_line(cls, line: bytes) -> Property:
+        """Return the property of an N-Quads line."""
+        subject, predicate, _ = line.split(b" ", 2)
+        return cls(subject, predicate, parse_line(line).graph_name)
+
+
+class UndoPlan:
+    """The change that takes back `record`. `follow` must get all later records, and `settle` completes the plan.
+
+    `reading_predicates` has the predicates of each history of readings.
+
+    Attributes:
+        restorations, removals: The lines to insert, and to delete.
+        skipped_restorations, skipped_removals: The lines that are left alone.
+        newer_lines: The values that are in the way of the undo, with the numbers of the records that set them.
+        created_graphs: The graphs to create again.
+        dropped_graphs: The graphs to drop if the undo leaves them empty.
+        undone_by: The last record that has undone the same record, if any.
+        trigger_records: The records that triggers wrote directly after the record.
+        last_sequence, last_time_ms: The last record that the plan knows.
+
+    Raises:
+        Conflict: The record is an edit of a history.
+        RequestTooLarge: The record has too many quads.
+    """
+
+    def __init__(
+        self,
+        record: JournalRecord,
+        rule: ConflictRule = ConflictRule.SKIP,
+        reading_predicates: Sequence[frozenset[bytes]] = (),
+    ) -> None:
+        _check_can_be_undone(record)
+        self.sequence = self.last_sequence = record.sequence_number
+        self.time_ms = self.last_time_ms = record.time_ms
+        self.author = read_author(record)
+        self.rule = rule
+        self.restorations, self.removals = select_asserted_lines(
+            io.BytesIO(record.deleted_nquads), io.BytesIO(record.inserted_nquads)
+        )
+        self.skipped_restorations: set[bytes] = set()
+        self.skipped_removals: set[bytes] = set()
+        self.newer_lines: dict[bytes, int] = {}
+        self.created_graphs = set(filter(_is_ordinary_graph, record.dropped_graphs))
+        self.dropped_graphs = set(filter(_is_ordinary_graph, record.new_graphs))
+        self.undone_by: int | None = None
+        self.trigger_records = range(self.sequence + 1, self.sequence + 1)
+        self._reading_predicates = reading_predicates
+        # By subject and predicate, the record's lines, each with whether the record inserted it.
+        self._lines: dict[bytes, dict[bytes, dict[bytes, bool]]] = {}
+        self._index_lines(chain(self.restorations, self.removals))
+        self._later_change = NetChange()
+        self._setting_records: dict[bytes, int] = {}  # of the lines that have been inserted since
+        # For each of the record's lines, the later records that have changed it, unless they cancel each other out.
+        self._changes: dict[bytes, list[int]] = {}
+        self._originals: dict[int, int] = {}  # for an undo, the first record in the chain of undone ones
+        self._has_insertions = bool(self.removals)
+        self._graph_exists = dict.fromkeys(self.created_graphs, False) | dict.fromkeys(self.dropped_graphs, True)
+        self._checked_subjects: set[tuple[bytes, GraphName]] = set()  # for readings
+
+    def _index_lines(self, lines: Iterable[bytes]) -> None:
+        for line in lines:
+            subject, predicate, _ = line.split(b" ", 2)
+            self._lines.setdefault(subject, {}).setdefault(predicate, {})[line] = line in self.removals
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the plan changes nothing."""
+        return not (self.restorations or self.removals or self.created_graphs or self.dropped_graphs)
+
+    def clear(self) -> None:
+        """Free the lines one by one, so that other threads can run meanwhile. The plan is useless afterwards."""
+        self.restorations.clear()
+        self.removals.clear()
+        while self._lines:
+            self._lines.popitem()
+
+    def list_predicates(self) -> set[bytes]:
+        """Return the predicates of the quads that the plan changes."""
+        return {line.split(b" ", 2)[1] for line in chain(self.restorations, self.removals)}
+
+    def concerns(self, subject: bytes, predicate: bytes) -> bool:
+        """Return whether the record has a quad with a subject and a predicate. Any thread may call this."""
+        return predicate in self._lines.get(subject, ())
+
+    def has_line(self, line: bytes) -> bool:
+        """Return whether a line that `concerns` the plan is the record's, or a newer value that the plan removes."""
+        subject, predicate, _ = line.split(b" ", 2)
+        return line in self._lines[subject][predicate]
+
+    def select_lines(self, record: JournalRecord) -> tuple[set[bytes], set[bytes]]:
+        """Return the asserted lines that a later record deletes and inserts, as far as they can concern the plan."""
+        return select_asserted_lines(
+            self._filter_lines(record.deleted_nquads), self._filter_lines(record.inserted_nquads)
+        )
+
+    def _filter_lines(self, nquads: bytes) -> Iterator[bytes]:
+        for line in io.BytesIO(nquads):
+            subject, predicate, _ = line.split(b" ", 2)
+            if self.concerns(subject, predicate):
+                yield line
+
+    # --- the later records --------------------------------------------------------------------------------------
+
+    def follow(self, record: JournalRecord) -> None:
+        """Take the next record into account."""
+        sequence = self.last_sequence = record.sequence_number
+        self.last_time_ms = record.time_ms
+        if sequence == self.trigger_records.stop and read_author(record).client_id.startswith("triggers."):
+            self.trigger_records = range(self.trigger_records.start, sequence + 1)
+        if self._graph_exists:
+            for graphs, exists in ((record.dropped_graphs, False), (record.created_or_written_graphs, True)):
+                self._graph_exists.update({graph: exists for graph in graphs if graph in self._graph_exists})
+        deleted, inserted = self.select_lines(record)
+        if not (deleted or inserted):
+            return
+        self._later_change.add(deleted, inserted)
+        for line in deleted:
+            self._setting_records.pop(line, None)
+        self._setting_records.update(dict.fromkeys(inserted, sequence))
+        original = self._find_original(record)
+        for line in filter(self.has_line, chain(deleted, inserted)):
+            changes = self._changes.setdefault(line, [])
+            if changes and changes[-1] == original:
+                changes.pop()
+            elif len(changes) < _MAX_REMEMBERED_CHANGES:
+                changes.append(original)
+            else:
+                changes[-1] = 0  # which nothing cancels out
+
+    def _find_original(self, record: JournalRecord) -> int:
+        """Return the number that a record shares with the records that it undoes, and with those that undo it."""
+        undone = read_author(record).undone_sequence
+        if undone is None:
+            return record.sequence_number
+        if undone == self.sequence:
+            self.undone_by = record.sequence_number
+        original = self._originals[record.sequence_number] = self._originals.get(undone, undone)
+        return original
+
+    # --- the decisions ------------------------------------------------------------------------------------------
+
+    def settle(self) -> None:
+        """Reduce the plan to what the later records allow."""
+        self.restorations -= self._later_change.gained
+        self.removals -= self._later_change.lost
+        changed_lines: dict[Property, list[bytes]] = defaultdict(list)
+        for line in {*self._later_change.gained, *(line for line, changes in self._changes.items() if changes)}:
+            changed_lines[Property.of_line(line)].append(line)
+        conflicts = [line for each in changed_lines.items() for line in self._find_conflicts(*each)]
+        if self.rule is ConflictRule.SKIP:
+            self.leave_alone(conflicts)
+        elif self.rule is ConflictRule.OVERWRITE:
+            self.removals.update(self.newer_lines)
+            self._index_lines(self.newer_lines)
+        else:
+            self.removals.difference_update(self.newer_lines)
+        self.created_graphs = {graph for graph in self.created_graphs if not self._graph_exists[graph]}
+        self.dropped_graphs = {graph for graph in self.dropped_graphs if self._graph_exists[graph]}
+        if self._has_insertions and not self.removals:  # the undo empties no graph
+            self.dropped_graphs.clear()
+
+    def _find_conflicts(self, place: Property, changed_lines: list[bytes]) -> list[bytes]:
+        """Return a property's lines that conflict with later records, and add its newer values to `newer_lines`."""
+        own_lines = self._get_lines(place)
+        new_values = [line for line in changed_lines if line not in own_lines]
+        changed_insertions = [line for line in changed_lines if own_lines.get(line)]
+        set_again = [line for line in changed_insertions if line in self.removals]
+        conflicts = [line for line in changed_lines if line in self.restorations or line in self.removals]
+        has_successor = new_values or changed_insertions or (conflicts and _is_replacement(own_lines))
+        if has_successor and not self.restorations.isdisjoint(own_lines):
+            conflicts = list(own_lines)
+        elif len(set_again) == len(changed_insertions) or not all(own_lines.values()):
+            new_values = []  # they are further values, and replace none that the record added
+        for line in chain(new_values, set_again):
+            self.newer_lines[line] = self._setting_records[line]
+        return conflicts
+
+    def leave_changed_property(self, place: Property, changed_lines: Iterable[bytes]) -> None:
+        """Take out of a settled plan what a further change of a property puts in doubt, whatever the rule is.
+
+        `changed_lines` are those of the change for which `has_line` is true.
+        """
+        own_lines = self._get_lines(place)
+        if self.rule is not ConflictRule.KEEP_BOTH and not self.restorations.isdisjoint(own_lines):
+            self.leave_alone(own_lines)
+        self.leave_alone(changed_lines)
+
+    def leave_alone(self, lines: Iterable[bytes]) -> None:
+        """Take lines out of the plan, with all the lines that depend on them."""
+        pending = list(lines)
+        visited_properties: set[Property] = set()
+        visited_nodes: set[bytes] = set()
+        while pending:
+            line = pending.pop()
+            if line in self.restorations:
+                self.restorations.remove(line)
+                self.skipped_restorations.add(line)
+            elif line in self.removals:
+                self.removals.remove(line)
+                self.skipped_removals.add(line)
+            else:
+                continue
+            value = line.split(b" ", 3)[2]
+            if value.startswith(b"_:") and value not in visited_nodes:
+                visited_nodes.add(value)
+                pending.extend(chain.from_iterable(self._lines.get(value, {}).values()))
+            if (place := Property.of_line(line)) not in visited_properties:
+                visited_properties.add(place)
+                pending.extend(self._list_lines_of_reading(place))
+                pending.extend(self._list_times_of_value(place))
+
+    def _list_lines_of_reading(self, place: Property) -> list[bytes]:
+        """Return the lines that the record replaced together with a property and a time, once for each subject."""
+        if (place.subject, place.graph) in self._checked_subjects or not _is_replacement(self._get_lines(place)):
+            return []
+        self._checked_subjects.add((place.subject, place.graph))
+        properties = [self._get_lines(place._replace(predicate=each)) for each in self._lines[place.subject]]
+        lines = [line for each in properties if _is_replacement(each) for line in each]
+        return lines if any(_TIME_DATATYPE_TEXT in line for line in lines) else []
+
+    def _list_times_of_value(self, place: Property) -> Iterator[bytes]:
+        """Yield the lines of those times of a property's subject with which a history records that property."""
+        for predicates in self._reading_predicates:
+            if place.predicate in predicates:
+                for predicate in predicates.intersection(self._lines[place.subject]):
+                    lines = self._get_lines(place._replace(predicate=predicate))
+                    if any(_TIME_DATATYPE_TEXT in line for line in lines):
+                        yield from lines
+
+    def _get_lines(self, place: Property) -> dict[bytes, bool]:
+        """Return the record's lines for a property, each with whether the record inserted it."""
+        lines = self._lines[place.subject][place.predicate]
+        return {line: is_inserted for line, is_inserted in lines.items() if parse_line(line).graph_name == place.graph}
+
+
+def _is_replacement(lines: dict[bytes, bool]) -> bool:
+    return any(lines.values()) and not all(lines.values())
+
+
+def _is_ordinary_graph(name: str) -> bool:
+    return not name.startswith("_:") and not is_derived_graph(parse_graph_name(name))
+
+
+def _check_can_be_undone(record: JournalRecord) -> None:
+    if record.history_edit:
+        raise Conflict(
+            f"record {record.sequence_number} changes a history, and not the dataset: "
+            "`triplewire points NAME --edits` lists the edits that `--undo` can take back"
+        )
+    quad_count = record.deleted_nquads.count(b"\n") + record.inserted_nquads.count(b"\n")
+    if quad_count > MAX_UNDONE_QUADS:
+        raise RequestTooLarge(
+            f"record {record.sequence_number} has {quad_count:,} quads, and an undo takes at most "
+            f"{MAX_UNDONE_QUADS:,}: load them from `triplewire journal export --at {record.sequence_number - 1}`, "
+            "or use `triplewire restore`"
+        )
