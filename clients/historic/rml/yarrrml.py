@@ -119,8 +119,10 @@ class _YarrrmlTranslator:
         self._yaml_document.reject_unknown_keys()
 
     def _expand_triples_maps(self, name: str, table: ConfigTable) -> list[_YarrrmlTriplesMap]:
-        subjects = table.parse_or_record_problem("subjects", partial(_parse_subjects, table), [])
-        sources = table.parse_or_record_problem("sources", partial(self._parse_mapping_sources, table), [])
+        subjects: list[str] = table.parse_or_record_problem("subjects", partial(_parse_subjects, table), [])
+        sources: list[dict[str, Any]] = table.parse_or_record_problem(
+            "sources", partial(self._parse_mapping_sources, table), []
+        )
         pairs = enumerate(product(sources, subjects), start=1)
         base_name = f"{self._triples_map_base_iri}{quote(name, safe='')}"
         return [
