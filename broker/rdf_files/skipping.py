@@ -10,7 +10,8 @@ In Turtle, TriG, N3 and RDF/XML, nobody can know where a statement with a syntax
 The usual mistakes, invalid IRIs and language tags, leave the structure intact. Oxigraph's lenient mode accepts them,
 and each triple is then checked on its own.
 
-A JSON-LD processor must itself drop the triples with such terms, without an error (JSON-LD 1.1 API, 8.1.2).
+A JSON-LD processor must itself drop the triples with such terms, without an error (JSON-LD 1.1 API, 8.1.2), and also
+the members whose names no context maps. The file is then loaded as it is, and the lenient mode only shows what is lost.
 """
 
 from __future__ import annotations
@@ -37,11 +38,15 @@ _LANGUAGE_DATATYPES: Final = (NamedNode(f"{RDF}langString"), NamedNode(f"{RDF}di
 
 
 class InvalidStatement(NamedTuple):
-    """A statement that is left out. If it spans several lines, `line_number` is where the parser completed it."""
+    """A statement that is left out, or a number of them that cannot be told apart.
 
-    line_number: int
+    If it spans several lines, `line_number` is where the parser completed it. For JSON-LD, the line is unknown.
+    """
+
+    line_number: int | None
     reason: str
     text: str
+    statement_count: int = 1
 
 
 def skip_invalid_statements(
@@ -55,7 +60,10 @@ def skip_invalid_statements(
     """
     if format_ in LINE_FORMATS:
         return opener.replace_content(file, _select_valid_lines(file, format_, report)), format_
-    if format_ in JSON_LD_FORMATS or not _has_errors(file, format_):
+    if format_ in JSON_LD_FORMATS:
+        _report_dropped_json_ld(file, format_, report)
+        return file, format_
+    if not _has_errors(file, format_):
         return file, format_
     quads = _select_valid_quads(file, format_, report)
     chunks = iter(lambda: serialize(islice(quads, _QUADS_PER_CHUNK), format=RdfFormat.N_QUADS) or b"", b"")
@@ -132,6 +140,27 @@ def _select_valid_quads(
                 report(InvalidStatement(reader.line_number, str(error), f"{quad} ."))
             else:
                 yield quad
+
+
+def _report_dropped_json_ld(file: RdfFile, format_: RdfFormat, report: Callable[[InvalidStatement], None]) -> None:
+    kept_count = sum(1 for _ in file.read_quads(format_))
+    valid_count = 0
+    with file.open() as source:
+        try:
+            for quad in parse(source, format_, base_iri=file.base_iri, lenient=True):
+                try:
+                    for term in quad:
+                        _check_term(term)
+                except ValueError as error:
+                    is_mapped = ":" in quad.predicate.value
+                    reason = str(error) if is_mapped else "No @context maps this name to an IRI"
+                    report(InvalidStatement(None, reason, f"{quad} ."))
+                else:
+                    valid_count += 1
+        except SyntaxError as error:  # the strict mode has ignored this value
+            report(InvalidStatement(None, "A dropped value is invalid, so this list may lack others", error.msg))
+    if (nested_count := valid_count - kept_count) > 0:
+        report(InvalidStatement(None, "Nested in the dropped values", f"{nested_count} more", nested_count))
 
 
 def _check_term(term: object) -> None:

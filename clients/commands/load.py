@@ -88,7 +88,7 @@ def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[
     "--skip-invalid",
     is_flag=True,
     help="Leave out and list invalid lines of N-Triples and N-Quads, and triples with an invalid IRI or language tag "
-    "in Turtle, TriG and RDF/XML.",
+    "in the other formats.",
 )
 @click.option(
     "--context",

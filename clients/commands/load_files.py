@@ -86,7 +86,7 @@ class FilePreparer:
         original = file
         if format_ in JSON_LD_FORMATS:
             file = self._contexts.inline(file)
-        elif self._skip_invalid:
+        if self._skip_invalid:
             file, format_ = self._skip_invalid_statements(file, format_)
         if not (finds_triples := has_triples(file, format_)):
             is_valid = finds_triples is not None
@@ -98,9 +98,10 @@ class FilePreparer:
 
     def _skip_invalid_statements(self, file: RdfFile, format_: RdfFormat) -> tuple[RdfFile, RdfFormat]:
         def report(statement: InvalidStatement) -> None:
-            self.skipped_count += 1
+            self.skipped_count += statement.statement_count
             text = statement.text[:_MAX_SHOWN_STATEMENT_CHARS]
-            line = f"{file.name}:{statement.line_number}: skipped: {statement.reason}: {text}"
+            place = file.name if statement.line_number is None else f"{file.name}:{statement.line_number}"
+            line = f"{place}: skipped: {statement.reason}: {text}"
             print(escape_control_characters(line), file=sys.stderr)
 
         earlier_count = self.skipped_count
@@ -108,7 +109,7 @@ class FilePreparer:
             valid_part = skip_invalid_statements(file, format_, self._opener, report)
         except SyntaxError as error:
             remedy = "correct it"
-            if format_ != RdfFormat.RDF_XML:
+            if format_ not in (RdfFormat.RDF_XML, *JSON_LD_FORMATS):
                 remedy += ", or give --format ntriples or nquads if each line of the file is one statement"
             raise click.ClickException(
                 f"{file.name}: {describe_parse_error(error)}; nothing was loaded. In {format_.name}, only invalid "

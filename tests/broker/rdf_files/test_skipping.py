@@ -68,6 +68,17 @@ def test_rdf_xml_keeps_the_neighbors_of_an_invalid_triple():
     assert line_numbers == [2, 3, 4]
 
 
+def test_what_json_ld_drops_is_counted():
+    text = b"""[{"@id": "a:b c", "a:p": 1},
+        {"@context": {"ignored": null}, "@id": "a:s", "a:p": [{"@id": "a:]"}, {"@value": "x", "@language": "en_US"}, 2],
+         "ignored": 1, "unmapped": {"@id": "a:t", "a:p": [3, 4]}}]"""
+    skipped = []
+    file = RdfFile("a", "http://e/", len(text), lambda: (chunk for chunk in [text]))
+    file, format_ = skip_invalid_statements(file, RdfFormat.JSON_LD, RdfFileOpener(), skipped.append)
+    assert len(list(file.read_quads(format_))) + sum(statement.statement_count for statement in skipped) == 7
+    assert any("<unmapped>" in statement.text for statement in skipped)
+
+
 @pytest.mark.parametrize(
     "text",
     [
