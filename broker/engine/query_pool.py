@@ -9,6 +9,7 @@ to the event loop through a `QueryResultStream`, which also enforces the limits 
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
 
@@ -58,9 +59,9 @@ class QueryThreadPool:
     async def run_query(self, query: Query, choose_format: ResultFormatChooser, *, compress: bool) -> QueryResultStream:
         """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
         stream = QueryResultStream(
-            self._limits.query_s,
+            math.inf if query.is_unlimited else self._limits.query_s,
             queue_timeout_s=self._config.timeout_s,
-            max_bytes=self._limits.result_bytes,
+            max_bytes=0 if query.is_unlimited else self._limits.result_bytes,
             compress=compress,
         )
         self._submit(stream, lambda: self._store.write_query_results(query, choose_format, stream.sink))

@@ -41,6 +41,9 @@ class Query:
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
     added sort columns to the query, `original_sparql` is the client's text. A query that `has_own_clock` shares its
     NOW() with no client's subscription (`engine/clock_hold.py`).
+
+    Exports use the last two fields. With `ignores_union`, the embedded store reads its own default graph despite
+    `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
     """
 
     sparql: str
@@ -49,6 +52,8 @@ class Query:
     readable_graphs: GraphSet = None
     original_sparql: str = field(default="", compare=False, repr=False)
     has_own_clock: bool = field(default=False, repr=False)
+    ignores_union: bool = field(default=False, repr=False)
+    is_unlimited: bool = field(default=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -104,7 +104,7 @@ class QueryPreparer:
             prefixes=config.prefixes,
             default_graphs=default_graphs,
             named_graphs=named_graphs,
-            union_default_graph=config.union_default_graph,
+            union_default_graph=config.union_default_graph and not query.ignores_union,
             original_text=query.sparql,
         )
         find_figures = None
@@ -153,9 +153,8 @@ class QueryPreparer:
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
         """Return the default and named graphs that a query may see, or two Nones if Oxigraph may choose them."""
         if query.readable_graphs is not None:
-            default, named = resolve_readable_dataset(
-                query.readable_graphs, requested, (), union=self._config.union_default_graph
-            )
+            is_union = self._config.union_default_graph and not query.ignores_union
+            default, named = resolve_readable_dataset(query.readable_graphs, requested, (), union=is_union)
         elif any(requested):
             default, named = map(tuple, requested)
         else:

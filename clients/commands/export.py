@@ -100,9 +100,8 @@ def export(  # noqa: PLR0917 - one for each option
         if source.directory is not None:
             stack.enter_context(tighten_umask(find_umask_like(source.directory)))
         output = stack.enter_context(_open_output(file))
-        is_dump = selection is None or source.directory is not None
         copy = opener.create_temporary_file("the export", source.read(selection))
-        content = _Content(copy, selection, is_dump=is_dump)
+        content = _Content(copy, selection)
         try:
             used_prefixes = content.scan(prefixes)
             triple_count = content.check(format_)
@@ -188,19 +187,12 @@ def _open_output(file: Path) -> Iterator[IO[bytes]]:
 
 
 class _Content:
-    """The quads to export.
+    """The quads to export: the asserted ones of the dump `copy`, or of its graph `selection`."""
 
-    Args:
-        copy: What the source has provided.
-        selection: The graph to export.
-        is_dump: Whether `copy` has the whole dataset, and not only the asserted triples of the selected graph.
-    """
-
-    def __init__(self, copy: RdfFile, selection: Selection, *, is_dump: bool) -> None:
+    def __init__(self, copy: RdfFile, selection: Selection) -> None:
         self.inferred_count = 0
         self._copy = copy
         self._selection = selection
-        self._is_dump = is_dump
         self._markers = DumpMarkers()
 
     def scan(self, prefixes: Mapping[str, str]) -> dict[str, str]:
@@ -235,8 +227,6 @@ class _Content:
         """Iterate over the selected quads, and count the inferred ones, which are left out."""
         quads = self._parse_copy()
         selection = self._selection
-        if not self._is_dump:
-            return (Quad(quad.subject, quad.predicate, quad.object, selection) for quad in quads)
         if selection is not None:
             quads = (quad for quad in quads if quad.graph_name == selection)
         if self._markers.has_derived_graphs and not is_derived_graph(selection):

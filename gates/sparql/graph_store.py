@@ -2,6 +2,9 @@
 
 A request names its graph by `?graph=`, by `?default`, or by its own URL. If it names none, a document of quads
 stands for the whole dataset, as in Apache Jena. Of a dump with inferred triples, only the asserted quads are written.
+
+`triplewire export` adds `?export`, or `?export=IRI` or `?export=default` for one graph with its graph of inferred
+triples. Such a dump has the default graph as it is stored, and no entity tag, which would take another scan.
 """
 
 from __future__ import annotations
@@ -16,8 +19,9 @@ from urllib.parse import urljoin
 from uuid import uuid4
 
 import pyoxigraph
-from pyoxigraph import NamedNode, RdfFormat
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed, UnsupportedOperation
@@ -91,6 +95,8 @@ class GraphStoreGate:
         if request.method in {"GET", "HEAD"}:
             if names_graph:
                 await self._send_graph(request, response, graph)
+            elif (selection := request.url_parameters().get_single("export")) is not None:
+                await self._send_export(request, response, selection)
             else:
                 query = Query(
                     build_all_quads_query(union_default_graph=self._has_union_default_graph),
@@ -121,18 +127,40 @@ class GraphStoreGate:
         is_direct = request.path.removeprefix("/secure").rstrip("/") != self._url_path
         return is_direct, request.url if is_direct else None
 
-    async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
-        rights = request.client_access.rights
-        if not rights.may_read(graph or DEFAULT_GRAPH):
+    async def _check_graph_is_readable(self, request: HttpRequest, graph: str | None) -> None:
+        if not request.client_access.rights.may_read(graph or DEFAULT_GRAPH):
             # Refuse even if the graph does not exist.
             raise Forbidden(f"this client may not read {_format_graph_for_error(graph)}")
+        if graph is not None and not await self._scheduler.check_graph_exists(graph):
+            raise GraphNotFound(f"there is no graph <{graph:.200}>")
+
+    async def _send_export(self, request: HttpRequest, response: HttpResponse, selection: str) -> None:
+        access = request.client_access
+        # Only a remote store has no digests, and it cannot be asked for the default graph apart from the union.
+        has_union = self._has_union_default_graph and self._digests is None
+        if selection:
+            graph = None if selection == "default" else _validate_iri(selection)
+            await self._check_graph_is_readable(request, graph)
+            sparql = _build_graph_dump_query(graph, union_default_graph=has_union)
+        else:
+            sparql = build_all_quads_query(union_default_graph=has_union)
+        # The limits guard against runaway queries. This one ends with the dataset, which an administrator can also
+        # get from the journal without limits. A client that stops reading is still cut off by `limits.send_s`.
+        is_unlimited = Scope.ADMIN in access.scopes
+        query = Query(
+            sparql, readable_graphs=access.rights.readable_graphs, ignores_union=True, is_unlimited=is_unlimited
+        )
+        format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
+        convert = partial(DatasetDumpResponseBody, response_format=format_)
+        await self._query_gate.serve_query(request, response, query, convert)
+
+    async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
+        await self._check_graph_is_readable(request, graph)
         if graph is None:
             sparql = "CONSTRUCT { ?s ?p ?o } WHERE { ?s ?p ?o }"
         else:
-            if not await self._scheduler.check_graph_exists(graph):
-                raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        query = Query(sparql, readable_graphs=rights.readable_graphs)
+        query = Query(sparql, readable_graphs=request.client_access.rights.readable_graphs)
         format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
         await self._send_if_modified(request, response, query, format_, graph=self._choose_tagged_graph(graph))
 
@@ -319,6 +347,18 @@ def build_all_quads_query(*, union_default_graph: bool) -> str:
     all graphs, only those of its triples are selected that are in no named graph.
     """
     return _ALL_QUADS_QUERY % (_NOT_IN_NAMED_GRAPH_FILTER if union_default_graph else "")
+
+
+def _build_graph_dump_query(graph: str | None, *, union_default_graph: bool) -> str:
+    """Return the query that selects the quads of one graph, and of its graph of inferred triples."""
+    source = DefaultGraph() if graph is None else NamedNode(graph)
+    patterns = []
+    for name in (source, DerivedKind.INFERRED.name_graph(source)):
+        if isinstance(name, NamedNode):
+            patterns.append(f"{{ GRAPH {name} {{ ?s ?p ?o }} BIND({name} AS ?g) }}")
+        else:
+            patterns.append(f"{{ ?s ?p ?o {_NOT_IN_NAMED_GRAPH_FILTER if union_default_graph else ''}}}")
+    return f"SELECT ?s ?p ?o ?g {{ {' UNION '.join(patterns)} }}"
 
 
 class DatasetDumpResponseBody:

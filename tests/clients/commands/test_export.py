@@ -7,7 +7,7 @@ from contextlib import closing
 
 import httpx
 import pytest
-from pyoxigraph import RdfFormat, Store, parse
+from pyoxigraph import RdfFormat, parse
 from support.datasets import canonicalize
 from support.running import RunningBroker
 from support.secured import SecuredBroker
@@ -17,7 +17,7 @@ from triplewire.clients import cli
 
 DEFAULT_GRAPH = """PREFIX : <http://e/> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
     :Room rdfs:subClassOf :Place . :hall a :Room ; :p 1.5, "é\\r\\n"@fr, _:b ."""
-TRIG = DEFAULT_GRAPH + " :g { _:b :p :hall . :attic a :Room }"
+TRIG = DEFAULT_GRAPH + " :g { _:b :p :hall . :attic a :Room } <urn:triplewire:dashboards> { :d :p 1 }"
 SETTINGS = """
 [sparql.prefixes]
 ex = "http://e/"
@@ -122,28 +122,37 @@ def test_response_that_is_cut_off_after_a_whole_line_fails(capsys):
     assert not capsys.readouterr().out
 
 
-@pytest.mark.slow
-def test_export_beyond_the_brokers_limit_fails_and_the_directory_has_it_all(tmp_path):
-    (tmp_path / "a.nt").write_text("".join(f"<a:s> <a:p> <a:{number}> .\n" for number in range(100_000)))
-    assert run("load", "--data", tmp_path / "data", tmp_path / "a.nt") == 0
-    broker = RunningBroker.start(f"--data={tmp_path}/data", "--set=limits.result_bytes=1000000", memory=False)
+def test_union_default_graph_and_limits_on_queries_do_not_change_the_export(tmp_path, capsys):
+    default_graph = "<a:s> <a:p> 1, 2 ."
+    trig = default_graph + "<a:g> { <a:s> <a:p> 2, 3 }"
+    (tmp_path / "a.trig").write_text(trig)
+    broker = RunningBroker.start("--set=sparql.union_default_graph=true", "--set=limits.result_bytes=20")
     try:
-        for options in ([], ["--graph=default"]):
-            assert run("export", "--url", broker.http, *options, tmp_path / "b.nt") != 0
-            assert not (tmp_path / "b.nt").exists()
-        assert run("export", "--data", tmp_path / "data", tmp_path / "b.nt") == 0
+        assert run("load", "--url", broker.http, tmp_path / "a.trig") == 0
+        for options, expected in (([], trig), (["--graph=default"], default_graph)):
+            assert run("export", "--url", broker.http, "--format=trig", *options) == 0
+            assert read_trig(capsys.readouterr().out) == read_trig(expected)
     finally:
         broker.stop()
-    store = Store()
-    store.load(path=tmp_path / "b.nt")
-    assert len(store) == 100_000
+
+
+@pytest.mark.slow
+def test_limits_cut_off_the_export_of_a_client_that_is_no_administrator(tmp_path):
+    (tmp_path / "a.nt").write_text("".join(f"<a:s> <a:p> <a:{number}> .\n" for number in range(50_000)))
+    with SecuredBroker(tmp_path, "limits.result_bytes=500000") as broker:
+        assert run("load", "--data", broker.security_directory, tmp_path / "a.nt") == 0
+        options = ["--url", broker.running.https, "--insecure", tmp_path / "b.nt"]
+        assert run("export", *options, "--token", broker.token("reader")) != 0
+        assert not (tmp_path / "b.nt").exists()
+        assert run("export", *options, "--token", broker.token("admin")) == 0
+    assert len((tmp_path / "b.nt").read_text().splitlines()) == 50_000
 
 
 @pytest.mark.slow
 def test_export_has_only_the_graphs_that_the_client_may_read(tmp_path, capsys):
     readable = "<a:s> <a:p> <a:o> <http://localhost/g> .\n"
     (tmp_path / "a.nq").write_text(f"{readable}<a:s> <a:p> <a:o> <http://localhost/hidden> .\n<a:s> <a:p> <a:o> .")
-    with SecuredBroker(tmp_path) as broker:
+    with SecuredBroker(tmp_path, "sparql.union_default_graph=true") as broker:
         assert run("load", "--data", broker.security_directory, tmp_path / "a.nq") == 0
         login = ["--url", broker.running.https, "--insecure", "--token", broker.token("some")]
         for graph in ([], ["--graph=http://localhost/g"]):
