@@ -67,6 +67,17 @@ def build_time(
     return ParsedTime(datetime(*day, *clock, tzinfo=zone), nanoseconds)
 
 
+def parse_time_option(text: str) -> datetime:
+    """Parse the time in an option or a URL parameter. The result is naive if the text has no offset.
+
+    Raises:
+        ValueError: The text is neither a time nor a date.
+    """
+    if parsed := parse_iso_datetime(text) or parse_common_datetime(text):
+        return parsed.to_datetime()
+    return datetime.fromisoformat(text)  # the rarer forms of a date, such as 2026-W19
+
+
 def parse_common_datetime(
     text: str, max_offset: timedelta = MAX_OFFSET, *, needs_time_of_day: bool = False
 ) -> ParsedTime | None:

@@ -8,7 +8,7 @@ from datetime import UTC, tzinfo
 from itertools import product
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
+from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time, to_microseconds
 from triplewire.broker.history.read.intervals import (
     DAY_US,
     FIRST_MONDAY,
@@ -20,6 +20,7 @@ from triplewire.broker.history.read.intervals import (
 from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
+from triplewire.broker.values.times import parse_time_option
 from triplewire.broker.values.zones import ZONE_DESCRIPTION, parse_zone
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
@@ -166,9 +167,13 @@ def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: 
     text = parameters.get_single(name)
     if text is None:
         return default_us
-    time_us = parse_time(_remove_spaces(text), zone)
+    time_us = parse_time(_remove_spaces(text), zone)  # XSD's forms, which include a date with an offset
     if time_us is None:
-        raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date")
+        try:
+            moment = parse_time_option(_remove_spaces(text))
+        except ValueError as error:
+            raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date") from error
+        time_us = to_microseconds(moment if moment.tzinfo else moment.replace(tzinfo=zone))
     return min(max(time_us, MIN_TIME_US), MAX_TIME_US)
 
 

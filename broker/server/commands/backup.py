@@ -14,6 +14,7 @@ import click
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.values.times import parse_time_option
 from triplewire.clients.commands.common import format_count
 from triplewire.clients.commands.help import format_examples
 
@@ -36,7 +37,7 @@ def _parse_point_in_time(_: click.Context, __: click.Parameter, text: str | None
     if text.isascii() and text.isdigit() and not _COMPACT_DATE_PATTERN.fullmatch(text):
         return int(text)
     try:
-        timestamp = datetime.fromisoformat(text)
+        timestamp = parse_time_option(text)
         return timestamp if timestamp.tzinfo is not None else timestamp.astimezone()
     except (ValueError, OverflowError) as error:
         raise click.BadParameter(f"{text} is neither a time nor the number of a record") from error

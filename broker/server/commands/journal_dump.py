@@ -17,6 +17,7 @@ from triplewire.broker.journal.authors import read_author
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.broker.values.graph_names import is_absolute_iri
+from triplewire.broker.values.times import parse_time_option
 from triplewire.broker.wire.records import SEARCH_SUBPATH
 from triplewire.clients.commands.broker_lists import SeveralUrls
 from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options, choose_broker, find_owner_access
@@ -31,7 +32,7 @@ def _parse_time_ms(_: click.Context, __: click.Parameter, text: str | None) -> i
     if text is None:
         return None
     try:
-        return max(0, round(datetime.fromisoformat(text).timestamp() * 1000))
+        return max(0, round(parse_time_option(text).timestamp() * 1000))
     except (ValueError, OverflowError):
         if (age_ns := parse_duration_ns(text)) is None:
             raise click.BadParameter(f"{text} is neither a time, as 2026-05-04T18:00, nor an age, as 2h") from None
