@@ -123,12 +123,14 @@ nav:
       - reference/websocket.md
       - reference/access.md
       - reference/connectors.md
+      - reference/triggers.md
       - reference/history.md
       - reference/mapping.md
       - reference/dashboard-file.md
       - reference/jsap.md
       - reference/streams.md
       - reference/relays.md
+      - reference/replication.md
       - reference/health.md
       - reference/performance.md
       - reference/settings.md

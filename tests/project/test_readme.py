@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import sysconfig
@@ -19,10 +20,12 @@ def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
     run_shell_example(fresh_broker, tmp_path, sysconfig.get_path("scripts"))
 
 
-def test_python_example_prints_the_initial_results_and_then_changes(fresh_broker):
+def test_python_example_prints_the_initial_results_and_then_changes_until_ctrl_c(fresh_broker):
     code = find_block("from triplewire.clients").replace("http://localhost:8000", fresh_broker.http)
     expected = output_after("from triplewire.clients")
     insert = shlex.split(find_block("triplewire update"))[-1]
+    # A test run in the background passes on an ignored SIGINT.
+    code = f"import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n{code}"
     command = [sys.executable, "-P", "-u", "-c", code]
     with connect(fresh_broker.http) as app:
         app.update(insert)
@@ -31,6 +34,8 @@ def test_python_example_prints_the_initial_results_and_then_changes(fresh_broker
                 assert process.stdout.readline() == expected
                 app.update(insert.replace("INSERT", "DELETE"))
                 assert process.stdout.readline() == "live []\n"
+                process.send_signal(signal.SIGINT)
+                assert process.wait(60) == 0
             finally:
                 process.terminate()
 
