@@ -117,11 +117,6 @@ def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -
 
 def _describe_register_settings(draft: RegisterDraft) -> dict[str, Any]:
     """Return the choices of a register's draft, under the names by which `DraftCorrections` changes them."""
-    local_times = [
-        times
-        for times in draft.times
-        if draft.columns[times.indexes[0]].role == "dateTime" and not times.values_include_time_zone
-    ]
     return {
         "columns": [column.name for column in draft.columns],
         "column_roles": {column.name: column.role for column in draft.columns},
@@ -130,8 +125,8 @@ def _describe_register_settings(draft: RegisterDraft) -> dict[str, Any]:
         "class_name": draft.class_name,
         "iri_prefix": draft.iri_prefix,
         "date_order": next((times.date_order for times in draft.times if times.date_order), ""),
-        "zone": next((times.zone for times in local_times if times.zone), "UTC"),
-        "has_offsets": not local_times,
+        "zone": next((times.zone for times in draft.local_times if times.zone), "UTC"),
+        "has_offsets": not draft.local_times,
     }
 
 

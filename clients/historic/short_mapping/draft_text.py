@@ -11,6 +11,7 @@ from typing import Final
 
 from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
 
+from .id_columns import has_iris
 from .mapping_file import find_format_by_suffix
 from .record_sample import RecordSample
 from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
@@ -33,7 +34,8 @@ def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int]
     """Return the TOML value that names a sensor or a property after one or more columns."""
     names = [sheet.column_names[index] for index in indexes]
     if len(names) == 1:
-        return f"{{ column = {to_toml_string(names[0])} }}"
+        key = "iri" if has_iris(sheet.distinct_column_cells(indexes[0])) else "column"
+        return f"{{ {key} = {to_toml_string(names[0])} }}"
     return f"{{ template = {to_toml_string('/'.join([kind, *map(format_placeholder, names)]))} }}"
 
 

@@ -11,6 +11,8 @@ from enum import IntEnum
 from itertools import pairwise
 from typing import Final
 
+from triplewire.broker.values.graph_names import is_absolute_iri
+
 from .sheet import CsvSample
 
 ID_WORD_PATTERN: Final = r"(?:id|uu?id|identifier|identifiant|code|key|ref|no|nr|num|number|nummer|serial|eui|mac)"
@@ -31,6 +33,14 @@ _PLACE_HEADER_REGEX: Final = re.compile(
 # `NO` and `ref` can be the headers of readings, but these cannot.
 _PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)|dev ?eui")
 _RECORD_WORD_REGEX: Final = re.compile(r"\b(?:record|row|message|msg|event|entry|reading|measurement|obs|sample)")
+_IRI_HEADER_REGEX: Final = re.compile(rf"(?:{SENSOR_WORD_PATTERN} ?)?[ui]ri")
+# Other constant codes, such as those of a parameter or a quality, are the same for all sensors.
+_DEVICE_ID_HEADER_REGEX: Final = re.compile(
+    rf"(?:.* )?(?:serial|ean|eui|mac)(?: {ID_WORD_PATTERN})?|{SENSOR_WORD_PATTERN} .*\b{ID_WORD_PATTERN}"
+)
+_NON_DEVICE_WORD_REGEX: Final = re.compile(r"\b(?:type|model|status|quality|unit|param\w*|variable|method|source)\b")
+_LONG_NUMBER_REGEX: Final = re.compile(r"[0-9]{11,}")
+_TIME_WORD_REGEX: Final = re.compile(r"time|date|creat|epoch|\b(?:at|ts|start|end|stop)\b")
 _CODE_REGEX: Final = re.compile(r"[A-Za-z][\w.:/-]*|[0-9]\w*")
 _MIN_DISTINCT_FRACTION: Final = 0.9
 _MAX_RECURRING_FRACTION: Final = 0.75
@@ -77,6 +87,21 @@ def has_ids(name: str, cells: Sequence[str]) -> bool:
     return bool(_SENSOR_HEADER_REGEX.fullmatch(name) or (is_named_id and not has_fractions))
 
 
+def has_iris(cells: Sequence[str]) -> bool:
+    """Return whether a column has values, and all of them are web addresses or URNs."""
+    return any(cells) and all(
+        cell.startswith(("http://", "https://", "urn:")) and is_absolute_iri(cell) for cell in filter(None, cells)
+    )
+
+
+def find_iri_column(table: CsvSample) -> int | None:
+    """Return the column in which a file gives the IRIs of its things. A column of links to web pages is not that."""
+    for index, name in enumerate(table.with_plain_names().column_names):
+        if _IRI_HEADER_REGEX.fullmatch(split_header(name)) and has_iris(table.distinct_column_cells(index)):
+            return index
+    return None
+
+
 def has_row_numbers(cells: Sequence[str]) -> bool:
     """Return whether the cells number the rows consecutively from 0 or 1."""
     return (
@@ -89,6 +114,9 @@ def has_row_numbers(cells: Sequence[str]) -> bool:
 
 def find_id_columns(table: CsvSample) -> tuple[int, ...]:
     """Return the columns that identify the rows of a register, or none if no header suggests that rows are things."""
+    iri_index = find_iri_column(table)
+    if iri_index is not None and _count_distinct(table, iri_index) >= _MIN_DISTINCT_FRACTION * len(table.all_rows):
+        return (iri_index,)
     candidates = []
     for index, rank in enumerate(map(_rank_header, table.with_plain_names().column_names)):
         fraction = 0 if rank is _Rank.NONE else _count_distinct(table, index) / len(table.all_rows)
@@ -102,10 +130,31 @@ def find_id_columns(table: CsvSample) -> tuple[int, ...]:
     return (_find_unique_codes(table) if has_weak_header and is_doubtful else ()) or (index,)
 
 
+def has_id_for_each_row(table: CsvSample) -> bool:
+    """Return whether each row has an ID of its own, which is not just the number or the ID of a reading."""
+    indexes = find_id_columns(table)
+    if not indexes or _count_distinct(table, *indexes) < len(table.all_rows):
+        return False
+    name = table.with_plain_names().column_names[indexes[0]]
+    return indexes[0] == find_iri_column(table) or _rank_header(name) is _Rank.SENSOR_ID
+
+
 def find_sensor_column(
     sheet: CsvSample, candidates: Sequence[int], time_indexes: Sequence[int], property_indexes: Sequence[int]
 ) -> int | None:
     """Return the column among `candidates` that names the sensor of each reading, or None."""
+    index = _find_column_of_sensor_ids(sheet, candidates, time_indexes, property_indexes)
+    iri_index = find_iri_column(sheet)
+    if index is None or iri_index is None or iri_index not in candidates:
+        return index
+    counts = {_count_distinct(sheet, *indexes) for indexes in ((index,), (iri_index,), (index, iri_index))}
+    has_iri_for_each_sensor = len(counts) == 1
+    return iri_index if has_iri_for_each_sensor else index
+
+
+def _find_column_of_sensor_ids(
+    sheet: CsvSample, candidates: Sequence[int], time_indexes: Sequence[int], property_indexes: Sequence[int]
+) -> int | None:
     names = sheet.column_names
     filled = [index for index in candidates if all(sheet.column_cells(index))]
     ids = [index for index in filled if has_ids(names[index], sheet.column_cells(index))]
@@ -121,7 +170,46 @@ def find_sensor_column(
     if sensor_ids:
         return sensor_ids[0]
     key = (*time_indexes, *property_indexes)
-    return next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
+    separating = next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
+    if separating is not None:
+        return separating
+    constants = [index for index in filled if has_constant_device_id(sheet, index)]
+    ids += [index for index in filled if has_constant_long_number(sheet, index)]
+    constants += [index for index in ids if _is_id_of_only_sensor(sheet, index, key)]
+    return constants[0] if constants else None
+
+
+def has_constant_device_id(sheet: CsvSample, index: int) -> bool:
+    """Return whether a column repeats the ID of the file's only device, such as a meter's number."""
+    words = split_header(sheet.column_names[index])
+    if _IRI_HEADER_REGEX.fullmatch(words):
+        return _is_constant_id(sheet, index) and has_iris(sheet.column_cells(index))
+    return bool(_DEVICE_ID_HEADER_REGEX.fullmatch(words)) and _is_constant_id(sheet, index)
+
+
+def has_constant_long_number(sheet: CsvSample, index: int) -> bool:
+    """Return whether all rows repeat a number that is too long for a reading, and is not named like a time."""
+    cells = sheet.column_cells(index)
+    if len(cells) < 2 or not _LONG_NUMBER_REGEX.fullmatch(cells[0]):
+        return False
+    return not _TIME_WORD_REGEX.search(split_header(sheet.column_names[index])) and _is_constant_id(sheet, index)
+
+
+def _is_constant_id(sheet: CsvSample, index: int) -> bool:
+    words = split_header(sheet.column_names[index])
+    if _NON_DEVICE_WORD_REGEX.search(words) or _RECORD_WORD_REGEX.search(words):
+        return False
+    return len(sheet.distinct_column_cells(index)) == 1
+
+
+def _is_id_of_only_sensor(sheet: CsvSample, index: int, key: Sequence[int]) -> bool:
+    """Return whether an ID of an unknown kind is constant, and is not shared by several sensors as a project's is."""
+    if not _is_constant_id(sheet, index):
+        return False
+    if _count_distinct(sheet, *key) < _MIN_DISTINCT_FRACTION * len(sheet.all_rows):
+        return False
+    first_id = sheet.column_cells(index)[0]
+    return len(sheet.files) < 2 or any(cell not in ("", first_id) for cell in sheet.scan_column(index))
 
 
 def _rank_header(name: str) -> _Rank:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
+from urllib.parse import urlsplit
 
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.sources.missing import parse_finite_number
@@ -13,7 +15,7 @@ from triplewire.clients.historic.sources.missing import parse_finite_number
 from .corrections import ColumnRole, DraftCorrections
 from .descriptions import BOOLEAN_BY_TEXT
 from .drafted_times import list_time_candidates
-from .id_columns import LABEL_HEADER_REGEX, find_id_columns, is_id_header, split_header
+from .id_columns import LABEL_HEADER_REGEX, find_id_columns, has_id_for_each_row, has_iris, is_id_header, split_header
 from .roles import find_unit_suffix, is_missing_value_marker
 from .sheet import NUMBER_REGEX, CsvSample
 
@@ -25,13 +27,16 @@ NUMERIC_ROLES: Final = ("integer", "decimal", "double")
 _CODE_HEADER_REGEX: Final = re.compile(r"(?:.* )?(?:zip|plz|post(?:al)?code|phone|tel|fax|version|address)|code .*")
 _LABEL_HEADER_REGEXES: Final = (LABEL_HEADER_REGEX, re.compile(r".*name|(?:name|nom) .*"))
 _HEADER_REGEX_BY_COORDINATE: Final[dict[ColumnRole, re.Pattern[str]]] = {
-    "latitude": re.compile(r"(?:.* )?(?:lat|latitude?|breite?ngrad|geo ?breite)(?: (?:deg\w*|dd|wgs ?84|n))?"),
+    "latitude": re.compile(
+        r"(?:.* )?(?:lat|latitude?|breite?ngrad|geo ?breite)(?: (?:(?:decimal )?deg\w*|dd|wgs ?84|n))?"
+    ),
     "longitude": re.compile(
         r"(?:.* )?(?:lon|lng|long|longitude?|l(?:\u00e4|ae)ngengrad|geo ?l(?:\u00e4|ae)nge)"
-        r"(?: (?:deg\w*|dd|wgs ?84|e))?"
+        r"(?: (?:(?:decimal )?deg\w*|dd|wgs ?84|e))?"
     ),
     "altitude": re.compile(r"(?:altitude|elevation) m"),  # Without a unit, these are often in feet.
 }
+_MAX_DEGREES: Final = 360
 _AXIS_BY_COORDINATE: Final[dict[ColumnRole, str]] = {"longitude": "x", "latitude": "y"}
 _TIME_HEADER_REGEX: Final = re.compile(
     r"(?:.* )?(?:t|ts|date|day|hour|month|year|when|period|datum|zeit\w*|\w*time|timestamp|epoch|at)(?: .*)?"
@@ -96,8 +101,9 @@ def _may_have_readings(column: RegisterColumn) -> bool:
 def _has_reading_times(table: CsvSample) -> bool:
     words = _split_headers(table)
     indexes = {times.indexes[0] for times in list_time_candidates(table.with_plain_names())}
-    # These may have times in a format that the draft does not know.
-    indexes |= {index for index, text in enumerate(words) if _TIME_HEADER_REGEX.fullmatch(text) and "zone" not in text}
+    if indexes or not has_id_for_each_row(table):
+        # These may have times in a format that the draft does not know.
+        indexes |= {i for i, text in enumerate(words) if _TIME_HEADER_REGEX.fullmatch(text) and "zone" not in text}
     indexes = {i for i in indexes if not _LIFE_DATE_HEADER_REGEX.search(words[i]) and not _is_code_header(words[i])}
     return bool(indexes - _find_lifetime_columns(table, indexes))
 
@@ -141,6 +147,10 @@ def detect_register_columns(
         column = RegisterColumn(index, name, words, values)
         if index in lifetime_indexes:
             column = replace(column, role="date")
+        elif tuple(id_indexes) == (index,) and has_iris(values):
+            column = replace(column, role="ignored")  # The thing's IRI need not be a property too.
+        elif index not in id_indexes and _links_to_own_iris(column, table, id_indexes):
+            column = replace(column, role="link")
         elif index not in id_indexes:
             column = _detect_datatype(column, table, has_times=index in time_indexes)
         columns.append(column)
@@ -153,6 +163,14 @@ def detect_register_columns(
         else column
         for column in columns
     ]
+
+
+def _links_to_own_iris(column: RegisterColumn, table: CsvSample, id_indexes: Sequence[int]) -> bool:
+    """Return whether the things have IRIs, and a column has IRIs of the same host."""
+    if len(id_indexes) != 1 or not has_iris(column.values):
+        return False
+    ids = table.distinct_column_cells(id_indexes[0])
+    return has_iris(ids) and len({urlsplit(iri).netloc for iri in (*ids, *column.values) if iri}) == 1
 
 
 def _detect_datatype(column: RegisterColumn, table: CsvSample, *, has_times: bool) -> RegisterColumn:
@@ -209,7 +227,11 @@ def _detect_place(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
         for column in reversed(columns)
         if column.values and regex.fullmatch(column.words)
     }
-    place = [replace(column, role=role, doubt="") for role, column in coordinates.items() if _are_numbers(column)]
+    place = [
+        replace(column, role=role, doubt="")
+        for role, column in coordinates.items()
+        if _are_numbers(column, limit=math.inf if role == "altitude" else _MAX_DEGREES)
+    ]
     if {"latitude", "longitude"} <= {column.role for column in place}:
         return [*place, *geometries]
     if geometries:
@@ -243,7 +265,7 @@ def has_geometries(cells: Sequence[str]) -> bool:
     return 2 * sum(map(bool, map(_GEOMETRY_REGEX.match, cells))) > len(list(filter(None, cells)))
 
 
-def _are_numbers(column: RegisterColumn, limit: float = float("inf")) -> bool:
+def _are_numbers(column: RegisterColumn, limit: float = math.inf) -> bool:
     numbers = [
         parse_finite_number(cell.replace(",", ".").replace("\u2212", "-").rstrip(" \u00b0")) for cell in column.values
     ]

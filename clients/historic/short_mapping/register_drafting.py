@@ -1,6 +1,7 @@
 """Drafts the mapping of a register. What the file does not state is marked `# guess:`.
 
-Things are named as the draft for readings names sensors, `sensor/` and the ID, so that both drafts agree.
+Things are named as the draft for readings names sensors, `sensor/` and the ID, so that both drafts agree. Things that
+have IRIs in the file keep those.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
-from .id_columns import ID_WORD_PATTERN, SENSOR_WORD_PATTERN, find_id_columns
+from .id_columns import ID_WORD_PATTERN, SENSOR_WORD_PATTERN, find_id_columns, has_iris
 from .register_columns import (
     NUMERIC_ROLES,
     SINGLE_ROLES,
@@ -54,6 +55,15 @@ class RegisterDraft:
     class_name: str
     iri_prefix: str
     times: tuple[DetectedTimeColumns, ...]
+
+    @property
+    def local_times(self) -> list[DetectedTimeColumns]:
+        """The columns whose times of day have no offset."""
+        return [
+            times
+            for times in self.times
+            if self.columns[times.indexes[0]].role == "dateTime" and not times.values_include_time_zone
+        ]
 
 
 def draft_register(path: Path, corrections: DraftCorrections | None = None) -> RegisterDraft | None:
@@ -164,6 +174,8 @@ def _draft_total_filter(id_column: RegisterColumn) -> list[str]:
 
 
 def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str) -> str:
+    if len(id_indexes) == 1 and has_iris(table.distinct_column_cells(id_indexes[0])):
+        return f"thing = {format_name_from_columns('thing', table, id_indexes)}"
     if iri_prefix == _SENSOR_PREFIX:
         return f"sensor = {format_name_from_columns(_SENSOR_PREFIX, table, id_indexes)}"
     return _format_thing(iri_prefix, [table.column_names[index] for index in id_indexes])
@@ -220,6 +232,8 @@ def _draft_property_value(
     table: CsvSample, column: RegisterColumn, times: DetectedTimeColumns | None
 ) -> tuple[str, list[str]]:
     """Return the inline table of a property, and the reasons why its settings are only guesses."""
+    if column.role == "link" and has_iris(column.values):
+        return f"{{ thing = {{ iri = {to_toml_string(column.name)} }} }}", []
     if column.role == "link":
         noun = re.sub(rf" {ID_WORD_PATTERN}$", "", column.words).replace(" ", "_") or "thing"
         prefix = _SENSOR_PREFIX if re.fullmatch(f"{SENSOR_WORD_PATTERN}|parent", noun) else noun

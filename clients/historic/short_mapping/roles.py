@@ -16,7 +16,14 @@ from triplewire.clients.historic.sources.missing import (
     parse_finite_number,
 )
 
-from .id_columns import find_sensor_column, has_ids, has_row_numbers, is_sensor_or_place_header
+from .id_columns import (
+    find_sensor_column,
+    has_constant_device_id,
+    has_constant_long_number,
+    has_ids,
+    has_row_numbers,
+    is_sensor_or_place_header,
+)
 from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
 _PROPERTY_HEADER_REGEX: Final = re.compile(
@@ -267,6 +274,8 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
     if _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name) or has_ids(name, cells) or not cells or has_row_numbers(cells):
         return False
     if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
+        return False
+    if has_constant_device_id(sheet, index) or has_constant_long_number(sheet, index):
         return False
     if _FLAG_HEADER_REGEX.fullmatch(name) and all(len(cell.lstrip("-")) == 1 for cell in cells):
         return False
