@@ -27,6 +27,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
+from triplewire.clients.historic.sources.offset_check import OffsetCheck
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema
 from triplewire.clients.historic.sources.saved_pages import describe_missing_pages, has_next_page
 from triplewire.clients.historic.sources.unpacked import list_local_files
@@ -81,6 +82,7 @@ class SourceReader:
             self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
         self._files_with_next_page: set[Path] = set()
+        self._offset_check = OffsetCheck(expected)
         self._read_bytes = 0.0
 
     @property
@@ -101,7 +103,7 @@ class SourceReader:
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
-        A further note says if the files are pages of a longer list.
+        Further notes say if the files are pages of a longer list, or state an offset that contradicts the mapping.
 
         Raises:
             SourceError: All files lack a mapped column.
@@ -122,7 +124,7 @@ class SourceReader:
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
         if self._files_with_next_page.issuperset(self._files):
             notes.append(describe_missing_pages(str(self._files[-1])))
-        return notes
+        return notes + self._offset_check.describe_contradictions()
 
     def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
         """Yield the rows of all files in order, or of one. The source's `nulls`, `keep` and `drop` are not applied.
@@ -177,6 +179,7 @@ class SourceReader:
         source = self._source
         head = list(islice(text, MAX_PREAMBLE_LINES))
         layout = detect_checked_layout(_replace_undecodable("".join(head)), source, self._expected, str(file))
+        self._offset_check.add_file(str(file), layout)
         columns = self._columns_by_file[file] = layout.columns
         is_multiline = source.multiline or text.encoding.startswith("utf-16")
         source = replace(source, delimiter=layout.delimiter)

@@ -15,12 +15,18 @@ from triplewire.clients.historic.execution.time_patterns import (
     ISO_VARIANT_REPLACEMENTS,
     UTC_OFFSET_PATTERN,
 )
+from triplewire.clients.historic.sources.utc_offsets import (
+    GMT_OFFSET_REGEX,
+    OFFSET_NAME_REGEX,
+    find_offset_in_label,
+    parse_offset,
+)
 
 from .corrections import DraftCorrections
 from .date_order import DateOrder, settle_date_order
 from .id_columns import is_id_header, is_sensor_or_place_header, split_header
 from .sheet import CsvSample
-from .stated_offsets import OFFSET_NAME_REGEX, find_stated_offsets, parse_offset
+from .stated_offsets import find_stated_offsets
 
 _MIN_MATCHING_CELL_FRACTION: Final = 0.9
 _DATE_PATTERN: Final = (
@@ -56,9 +62,6 @@ _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[12][0-9]{3}-(?:0[1-9]|1[0-2])": "yyyy-MM",
     r"[12][0-9]{3}-[01][0-9]-[0-3][0-9]T[0-2][0-9]": "yyyy-MM-dd'T'HH",
 }
-_GMT_OFFSET_REGEX: Final = re.compile(
-    r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:[+-]\s*\d{1,2}?(?::?\d\d|\.\d+)?)?(?![A-Za-z0-9])"
-)
 _UTC_OR_GMT_REGEX: Final = re.compile(r"(?i)(?<![a-z])(?:GMT|UTC)(?![a-z])")
 _IANA_ZONE_NAME: Final = re.compile(r"\b[A-Z][A-Za-z]+/[A-Z][A-Za-z_/-]+")
 # Unambiguous abbreviations, accepted alone or in brackets. A summer abbreviation means a logger that never changes
@@ -412,7 +415,7 @@ def _parse_zone_cell(cell: str) -> str:
     """Return the zone or offset of a cell that has nothing else, or an empty string."""
     if re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", cell):
         return cell
-    is_zone = cell in _ZONE_BY_ABBREVIATION or _GMT_OFFSET_REGEX.fullmatch(cell) or _IANA_ZONE_NAME.fullmatch(cell)
+    is_zone = cell in _ZONE_BY_ABBREVIATION or GMT_OFFSET_REGEX.fullmatch(cell) or _IANA_ZONE_NAME.fullmatch(cell)
     return _parse_time_zone(cell) if is_zone else ""
 
 
@@ -446,8 +449,8 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
 
 def _parse_time_zone(text: str) -> str:
     """Return the UTC offset or the IANA name of the time zone that a text mentions, or an empty string."""
-    if gmt_match := _GMT_OFFSET_REGEX.search(text):
-        return parse_offset(gmt_match[0])
+    if (offset := find_offset_in_label(text)) is not None:
+        return offset
     if (iana_match := _IANA_ZONE_NAME.search(text)) and iana_match[0] in available_timezones():
         return iana_match[0]
     abbreviation = _KNOWN_ZONE_ABBREVIATION_REGEX.search(text)

@@ -43,6 +43,7 @@ from .files import (
     sample_lines,
     to_spark_reader_paths,
 )
+from .offset_check import OffsetCheck
 from .positions import select_with_positions
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
@@ -96,6 +97,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     if not sizes:
         raise SourceError(f"{display_path(source.path)}: all files are empty")
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
+    offset_check = OffsetCheck(expected)
     for uri, file_head in read_file_heads(spark, sizes):
         detected_encoding, bom_length = detect_encoding(file_head)
         if detected_encoding != "utf-8" and charset == UTF_8:
@@ -111,6 +113,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
             else detected_encoding.replace("-16-", "-16").upper()
         )
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
+        offset_check.add_file(display_path(uri), layout)
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
         group.uris.append(uri)
         preamble = [join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]
@@ -122,7 +125,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     frame = _read_file_groups_as_dataframe(spark, source, groups, names, None)
     assert frame is not None
     size = sum(sizes.values())
-    notes = _describe_missing_columns(groups, names, expected)
+    notes = (*_describe_missing_columns(groups, names, expected), *offset_check.describe_contradictions())
     if source.multiline:
         lines = frame.select(
             FILE_URI_COLUMN,

@@ -50,10 +50,11 @@ _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9
 
 @dataclass(frozen=True, slots=True)
 class ExpectedColumns:
-    """The columns that a mapping uses, and those among them that must hold times."""
+    """The columns that a mapping uses, those among them that must hold times, and the formats of those times."""
 
     names: frozenset[str] = frozenset()
     time_column_names: frozenset[str] = frozenset()
+    time_formats: frozenset[TimeFormat] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,9 @@ class CsvLayout:
     preamble_lines: tuple[str, ...] = ()
     preamble_cells: tuple[tuple[str, ...], ...] = ()
     """The preamble lines, split into cells."""
+    unit_rows: tuple[tuple[str, ...], ...] = ()
+    """The last of `preamble_cells`, which are below the header."""
+    first_row: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +86,8 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
     if not source.header:
         skipped = lines[: source.skip_lines]
         cells = tuple(record.cells for record in _parse_records(skipped, source.delimiter, source.quote))
-        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells)
+        rows = (record.cells for record in _parse_records(lines[source.skip_lines :], source.delimiter, source.quote))
+        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells, first_row=next(rows, ()))
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
@@ -102,12 +107,15 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         if not _is_unit_row_below_header(record.cells, columns, expected):
             break
         last_preamble_record = record
-    preamble = tuple(dict.fromkeys(line for line in lines[: last_preamble_record.last_line_number] if line.strip()))
+    end = last_preamble_record.last_line_number
+    preamble = tuple(dict.fromkeys(line for line in lines[:end] if line.strip()))
     return CsvLayout(
         columns,
         delimiter,
         preamble,
-        tuple(entry.cells for entry in records if entry.last_line_number <= last_preamble_record.last_line_number),
+        tuple(entry.cells for entry in records if entry.last_line_number <= end),
+        unit_rows=tuple(entry.cells for entry in below if entry.last_line_number <= end),
+        first_row=next((entry.cells for entry in below if entry.last_line_number > end), ()),
     )
 
 
@@ -231,6 +239,7 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     """Return the columns of a source that a mapping uses, and those that must hold times."""
     names: set[str] = set()
     times: set[str] = set()
+    time_formats: set[TimeFormat] = set()
     for expression, value_format in _iter_mapping_expressions(mapping, source):
         for reference in list_field_references(expression):
             names.update(_list_referenced_columns(reference))
@@ -238,12 +247,13 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
             if isinstance(time_format := term_format or reference.value_format, TimeFormat):
                 names.update(zone.name for zone in list_field_references(time_format.zone_field))
                 times.update(_list_referenced_columns(reference))
+                time_formats.add(time_format)
     names.update(
         reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
     )
     # A row without an optional time, such as the date of a repair, is not a row of units.
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
-    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times))
+    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(time_formats))
 
 
 def _iter_mapping_expressions(

@@ -6,7 +6,7 @@ import pytest
 from support.drafts import list_readings, preview_draft
 
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
-from triplewire.clients.historic.short_mapping.stated_offsets import parse_offset
+from triplewire.clients.historic.sources.utc_offsets import parse_offset
 
 # New York's clocks skip this time.
 TABLE = "time,t\n2024-03-10T02:00,1\n"
