@@ -59,6 +59,11 @@ class OfflineRdfLoader:
         )
         self._needs_snapshot = False
 
+    @property
+    def store(self) -> pyoxigraph.Store:
+        """The dataset's store, which the caller must only read."""
+        return self._dataset.store
+
     def load(
         self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None, *, may_have_markers: bool = True
     ) -> None:

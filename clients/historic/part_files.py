@@ -13,6 +13,8 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from io import BytesIO
+from itertools import chain
 from pathlib import Path
 from typing import IO, Any, TypeAlias, cast
 from urllib.parse import unquote, urlsplit
@@ -24,6 +26,7 @@ NQUADS_FORMAT = "nquads"
 POINTS_FORMAT = "points"  # lines of TSV for a history, without a header
 # A manifest has only a name and a few numbers for each part, so a larger file cannot be one.
 _MAX_MANIFEST_BYTES = 256 * 1024 * 1024
+_BLOCK_BYTES = 1 << 20
 DownloadFileFunction: TypeAlias = "Callable[[str, Path], None]"
 """Copies the directory's file with the given name to a local path. Raises OSError or HistoryError."""
 
@@ -85,6 +88,17 @@ class NQuadsPartFiles:
                 yield lines
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
             raise PartFilesError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
+
+    def read_blocks(self) -> Iterator[bytes]:
+        """Yield the content of all files in large blocks of whole lines. Raises like `open`."""
+        for part in self.manifest_entries:
+            with self.open(part) as file:
+                while block := file.read(_BLOCK_BYTES):
+                    yield block + file.readline()
+
+    def read_lines(self) -> Iterator[bytes]:
+        """Yield the lines of all files. Raises like `open`."""
+        return chain.from_iterable(map(BytesIO, self.read_blocks()))
 
     def open_concatenated(self, on_read: Callable[[int], None]) -> IO[bytes]:
         """Return all N-Quads files as one readable binary file. `on_read` receives the size of each read."""

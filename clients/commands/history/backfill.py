@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from triplewire.clients.historic.loading.backfill import PointUploader, find_history
+from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
 from triplewire.clients.historic.plan import MappingPlan
@@ -56,7 +57,9 @@ class HistoryDestination:
         """The URL of the history."""
         return f"{self.broker.url.rstrip('/')}/history/{self.name}"
 
-    def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
+    def load_part_files(
+        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin
+    ) -> None:
         """Send the points in `directory`, with a progress bar and a final summary on standard error.
 
         Raises:
@@ -66,8 +69,10 @@ class HistoryDestination:
         progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
         if pace.restart_from_beginning:
             progress_file.save(START_POSITION)
-        with self.broker.create_client() as client:
-            uploader = PointUploader(client.edit_history(self.name), self.points.key_columns, pace.retry_timeout_s)
+        with self.broker.create_client() as client, self.broker.create_recorder(origin) as recorder:
+            editor = client.edit_history(self.name)
+            recorder.start_backfill(files, self.name, editor)
+            uploader = PointUploader(editor, self.points.key_columns, pace.retry_timeout_s, on_edits=recorder.add_edits)
             started_at = time.monotonic()
             try:
                 with progress_bar("storing", files.total_lines, "points") as on_progress:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from .archive import query, rollup, write
-from .import_subcommands import draft, generate, parts
+from .draft import draft
+from .import_subcommands import generate, parts
 from .load import load
 
 

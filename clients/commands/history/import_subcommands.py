@@ -1,21 +1,16 @@
-"""The subcommands of `triplewire import`: `draft`, `generate` and `parts`."""
+"""The subcommands `generate` and `parts` of `triplewire import`."""
 
 from __future__ import annotations
 
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
 
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
-from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import is_local_path, to_local_path
-from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
-from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
-from triplewire.clients.historic.short_mapping.register_drafting import draft_register
+from triplewire.clients.historic.loading.import_log import ImportOrigin
 
 from .options import (
     FractionParam,
@@ -26,21 +21,9 @@ from .options import (
     load_pacing_options,
     spark_options,
 )
-from .preview import print_mapping_preview, print_warning
 from .progress import progress_bar
 
 _ROWS_PER_PROGRESS_UPDATE = 1000
-
-
-class _LocalSample(click.Path):
-    """The path of a file to draft from. A URL gets advice, because its file may well exist."""
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        if "://" in str(value) and not is_local_path(value):
-            self.fail(
-                f"a draft reads local files: download a sample, draft from it, and then import {value}", param, ctx
-            )
-        return super().convert(to_local_path(str(value)), param, ctx)
 
 
 @click.command(
@@ -57,51 +40,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 
     After an interruption, the same command resumes where it stopped.
     """
-    destination.load_part_files(directory, pace, spark)
-
-
-@click.command(
-    cls=SectionedCommand,
-    short_help="Write a first mapping for a file",
-    epilog=format_examples("triplewire import draft readings.csv --out readings.toml"),
-)
-@click.option(
-    "--out",
-    type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the mapping to this file, and show the first readings.",
-)
-@click.option(
-    "--as",
-    "kind",
-    type=click.Choice(["readings", "register"]),
-    help="Whether the rows are readings with times, or things such as stations.  [detected]",
-)
-@spark_options
-@click.argument("file", type=_LocalSample(exists=True, path_type=Path))
-def draft(file: Path, out: Path | None, kind: DraftKind | None, spark: SparkOptions) -> None:
-    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
-
-    FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder of similar files. A file of things without
-    times is drafted as a register. Check the lines that are marked as guesses.
-
-    The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
-    readings, as `triplewire import --dry-run` does.
-    """
-    drafted = draft_register(file, DraftCorrections(kind=kind or "")) or draft_mapping(file)
-    if out is None:
-        print(drafted.text, end="")
-        if isinstance(drafted, MappingDraft) and drafted.failure:
-            print_warning(f"the draft failed: {drafted.failure}")
-        return
-    try:
-        with out.open("x", encoding="utf-8") as mapping_file:
-            mapping_file.write(drafted.text)
-    except FileExistsError as error:
-        raise click.ClickException(f"{out} already exists: name a new file") from error
-    if isinstance(drafted, MappingDraft) and drafted.key.times is None:
-        raise click.ClickException(f"the draft in {out} is incomplete: {drafted.failure}")
-    mapping = read_mapping(out)
-    print_mapping_preview(out, mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
+    destination.load_part_files(directory, pace, spark, ImportOrigin())
 
 
 @click.command(

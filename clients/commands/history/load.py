@@ -17,6 +17,7 @@ import click
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.errors import HistoryError, MappingError, SparkRequired
 from triplewire.clients.historic.input_size import estimate_value_count
+from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
     InputFingerprintFile,
@@ -34,11 +35,14 @@ from triplewire.clients.historic.plan import MappingPlan, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
+from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
 from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination
-from .import_subcommands import draft, generate, parts
+from .draft import draft
+from .import_subcommands import generate, parts
 from .options import (
+    DEFAULT_MAX_REJECTED,
     LoadDestination,
     LoadPacingOptions,
     SparkOptions,
@@ -47,9 +51,17 @@ from .options import (
     load_pacing_options,
     spark_options,
 )
-from .preview import map_without_spark, print_mapping_preview
+from .preview import (
+    map_without_spark,
+    print_mapping_preview,
+    print_notes,
+    warn_of_guessed_zone,
+    warn_of_wrong_zone,
+)
 from .progress import show_spinner
 from .register import RegisterDestination, needs_parts
+from .terminal import is_interactive
+from .undo import undo
 
 if TYPE_CHECKING:
     from triplewire.clients.historic.spark.session import Session
@@ -117,7 +129,7 @@ class _ImportCommand(SectionedCommand, click.Group):
 
 @click.command(
     cls=_ImportCommand,
-    commands=[draft, generate, parts],
+    commands=[draft, generate, parts, undo],
     invoke_without_command=True,
     short_help="Another name for `triplewire import`",
     epilog=format_examples(
@@ -170,14 +182,17 @@ class _ImportCommand(SectionedCommand, click.Group):
 @click.option(
     "--max-rejected",
     metavar="SHARE",
-    default="1%",
+    default=DEFAULT_MAX_REJECTED,
     show_default=True,
     help="Load nothing if more rows are rejected: a share or a number.",
 )
 @click.option(
     "--force",
     is_flag=True,
-    help="Import a register even if that removes most of its things, or overwrites those of another register.",
+    help=(
+        "Import a register even if that removes most of its things, or overwrites those of another register. "
+        "Do not ask if a file contradicts the mapping's zone."
+    ),
 )
 @click.option("--dry-run", is_flag=True, help="Show the first readings, check the mapping, and write nothing.")
 @click.option("--no-spark", is_flag=True, help=f"Do not start Spark. For local files with up to {MAX_VALUES:,} values.")
@@ -252,25 +267,43 @@ def load(  # noqa: PLR0917 - one for each option
         rejected_row_limit=_parse_rejection_limit(max_rejected),
         points=None if backfill is None else backfill.points,
     )
-    _run_mapping_unless_cached(job, pace, spark)
-    if should_load:
-        target.load_part_files(job.output_folder, pace, spark)
+    notes = _run_mapping_unless_cached(job, pace, spark)
+    _check_zone(mapping_file, notes, may_ask=should_load and not force)
+    if should_load and register is not None:
+        register.load_part_files(job.output_folder, spark)
+    elif should_load:
+        origin = ImportOrigin.read(mapping_file, override_source_paths(mapping, paths))
+        (backfill or destination).load_part_files(job.output_folder, pace, spark, origin)
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)
         InputFingerprintFile(job.output_folder, os.environ).remove()
 
 
-def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-    """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs."""
+def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:
+    """Warn of a guessed or contradicted zone. Raise `click.ClickException` if the user then declines to go on."""
+    warn_of_guessed_zone(mapping_file.read_text("utf-8", "replace"))
+    if warn_of_wrong_zone(notes) and may_ask and is_interactive() and not click.confirm("Import anyway?", err=True):
+        raise click.ClickException("nothing was loaded")
+
+
+def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> tuple[str, ...]:
+    """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs.
+
+    Return the notes of the conversion. For reused parts, these are only the notes about a wrong zone.
+    """
     inputs = InputFingerprintFile(job.output_folder, os.environ)
     inputs_fingerprint = _fingerprint_job(job, spark)
     if not pace.restart_from_beginning and inputs.matches_fingerprint(
         inputs_fingerprint, _read_manifest_hash(job.output_folder, spark)
     ):
         print(f"mapped before: resuming with the parts in {job.output_folder}", file=sys.stderr)
-        return
-    _run_mapping_job(job, spark, restart=pace.restart_from_beginning)
-    inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark))
+        notes = inputs.read_notes()
+        print_notes(notes)
+        return notes
+    notes = _run_mapping_job(job, spark, restart=pace.restart_from_beginning).notes
+    zone_notes = [note for note in notes if note.startswith(WRONG_ZONE_TAG)]
+    inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark), zone_notes)
+    return notes
 
 
 def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
@@ -303,7 +336,7 @@ def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
         return ""
 
 
-def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
+def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> MappingReport:
     if job.temporary_folder is not None:
         # Remove the leftovers of an interrupted run or an unfinished load.
         shutil.rmtree(job.temporary_folder, ignore_errors=True)
@@ -321,6 +354,7 @@ def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) ->
     _write_report(report, guesses, job.report_file)
     if is_local_path(job.output_folder):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
+    return report
 
 
 def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings) -> MappingReport:

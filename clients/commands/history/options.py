@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 from click.core import ParameterSource
-from pyoxigraph import NamedNode
 
+from triplewire.broker.redaction import redact_url
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.clients.commands.common import (
     CredentialAndTlsOptions,
     choose_load_target,
@@ -27,8 +28,10 @@ from triplewire.clients.commands.common import (
     url_option,
     warn_of_expired_times,
 )
+from triplewire.clients.commands.graph_options import resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
 from triplewire.clients.historic.loading.online import (
     BULK_LOAD_HTTP_URGENCY,
@@ -36,18 +39,21 @@ from triplewire.clients.historic.loading.online import (
     OnlineLoadSettings,
     UploadChunkSettings,
 )
+from triplewire.clients.historic.loading.stored_readings import BrokerLookup, QuadLookup, StoreLookup
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.historic.spark.versions import check_installed_spark
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 from .progress import progress_bar
+from .recording import ImportRecorder
 
 if TYPE_CHECKING:
     from triplewire.clients.historic.spark.session import Session
 
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
+DEFAULT_MAX_REJECTED = "1%"
 _DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.
 _SPARK_SUBMIT_ENV_VARIABLE = "PYSPARK_GATEWAY_PORT"
@@ -160,8 +166,17 @@ class LoadDestination:
         """The broker's URL or the data directory."""
         return self.url if self.data is None else str(self.data)
 
-    def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
+    def create_recorder(self, origin: ImportOrigin) -> ImportRecorder:
+        """Create the recorder for an import into this destination."""
+        address = str(self.data.resolve()) if self.data is not None else redact_url(self.url).rstrip("/")
+        return ImportRecorder(origin, address)
+
+    def load_part_files(
+        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin | None = None
+    ) -> None:
         """Load the N-Quads files in `directory`, with a progress bar and a final summary on standard error.
+
+        With an `origin`, the load is recorded, so that it can be undone.
 
         Raises:
             ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
@@ -169,10 +184,16 @@ class LoadDestination:
         files = open_part_files(directory, spark.start_session)
         if files.has_points:
             raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
-        if self.data is None:
-            self._load_into_running_broker(files, pace)
-        else:
-            self._load_into_data_directory(files, self.data)
+        with self.create_recorder(origin or ImportOrigin()) as recorder:
+
+            def before_load(lookup: QuadLookup) -> None:
+                if origin is not None:
+                    recorder.start_load(files, self.graph, lookup)
+
+            if self.data is None:
+                self._load_into_running_broker(files, pace, before_load)
+            else:
+                self._load_into_data_directory(files, self.data, before_load)
 
     def create_client(self) -> SparqlClient:
         """Create a client for the running broker, whose updates have a low priority."""
@@ -183,22 +204,18 @@ class LoadDestination:
             authorization=self.access.create_token_source(self.url),
         )
 
-    def _load_into_running_broker(self, files: NQuadsPartFiles, pace: LoadPacingOptions) -> None:
+    def _load_into_running_broker(
+        self, files: NQuadsPartFiles, pace: LoadPacingOptions, before_load: Callable[[QuadLookup], None]
+    ) -> None:
         settings = OnlineLoadSettings(
             chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=self.graph
         )
-        with (
-            self.create_client() as client,
-            progress_bar("loading", files.total_lines, "quads") as on_progress,
-        ):
-            summary = load_into_broker(
-                files,
-                client,
-                self.url,
-                settings,
-                restart=pace.restart_from_beginning,
-                on_progress=on_progress,
-            )
+        with self.create_client() as client:
+            before_load(BrokerLookup(client, pace.retry_timeout_s))
+            with progress_bar("loading", files.total_lines, "quads") as on_progress:
+                summary = load_into_broker(
+                    files, client, self.url, settings, restart=pace.restart_from_beginning, on_progress=on_progress
+                )
         if summary.restarted_after_data_loss:
             _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
         resumed_note = (
@@ -215,10 +232,17 @@ class LoadDestination:
         if summary.retention_may_have_run:
             _print_status(f"warning: {RETENTION_RAN_WARNING}")
 
-    def _load_into_data_directory(self, files: NQuadsPartFiles, data: Path) -> None:
+    def _load_into_data_directory(
+        self, files: NQuadsPartFiles, data: Path, before_load: Callable[[QuadLookup], None]
+    ) -> None:
         with progress_bar("loading", files.total_bytes, "bytes") as on_progress:
             seconds = load_into_data_directory(
-                files, data, engine=self.engine, graph=self.graph, on_progress=on_progress
+                files,
+                data,
+                engine=self.engine,
+                graph=self.graph,
+                on_progress=on_progress,
+                before_load=lambda store: before_load(StoreLookup(store)),
             )
         _print_status(
             f"{files.total_lines:,} quads loaded into {data} in {_format_duration_and_rate(files.total_lines, seconds)}"
@@ -260,6 +284,10 @@ def _build_destination(
     url: str, data: Path | None, engine: str | None, graph: str | None, access: CredentialAndTlsOptions
 ) -> LoadDestination:
     url, access, data = choose_load_target(url, access, data, engine)
+    needs_no_broker = any(map(is_option_given, ("out", "dry_run"))) and not any(map(is_option_given, ("url", "data")))
+    graph = resolve_graph_option(graph, None if data is not None or needs_no_broker else url, access)
+    if graph is not None and not is_absolute_iri(graph):
+        raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
     return LoadDestination(url, data, engine, graph, access)
 
 
@@ -285,15 +313,6 @@ def _parse_spark_setting(text: str) -> tuple[str, str]:
     return key, value
 
 
-def _validate_iri(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
-    if value is not None:
-        try:
-            NamedNode(value)
-        except ValueError as error:
-            raise click.BadParameter(f"{value!r} is not an absolute IRI: {error}") from error
-    return value
-
-
 load_destination_options = _option_group(
     "destination",
     _build_destination,
@@ -312,7 +331,6 @@ load_destination_options = _option_group(
     click.option(
         "--graph",
         metavar="IRI",
-        callback=_validate_iri,
         help="Put triples that name no graph into this one, not the default graph.",
     ),
 )

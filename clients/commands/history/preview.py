@@ -7,8 +7,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-import click
-
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview, extract_readings, map_all_rows, preview_files
@@ -20,11 +18,13 @@ from triplewire.clients.historic.reading_table import (
     describe_reading_count,
 )
 from triplewire.clients.historic.register import Register, find_register_iri
-from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
+from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses, has_guessed_zone
+from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
 from triplewire.clients.prefixes import escape_control_characters
 
 from .options import SparkOptions
 from .progress import show_spinner
+from .terminal import print_warning
 
 _PRINTED_SUBJECTS: Final = 4
 _PRINTED_THINGS: Final = 2
@@ -33,8 +33,8 @@ _PRINTED_REJECTIONS: Final = 10
 
 def print_mapping_preview(
     mapping_file: Path, mapping: MappingPlan, paths: Mapping[str, str], spark: SparkOptions, *, as_points: bool = False
-) -> None:
-    """Print the first quads to standard output, and the readings and problems to standard error.
+) -> ImportPreview:
+    """Print the first quads to standard output, and the readings and problems to standard error. Return them too.
 
     On a terminal, the table of readings replaces the quads. With `as_points`, its IRIs are whole, because they become
     the keys of a history, and must equal those of the live readings.
@@ -43,7 +43,7 @@ def print_mapping_preview(
     preview = _create_preview(mapping, spark)
     if find_register_iri(mapping) is not None:
         _print_register_preview(mapping_file, Register.from_quads(mapping, preview.quads), preview)
-        return
+        return preview
     if not preview.readings or not sys.stdout.isatty():
         _print_first_quads(preview.quads)
     rows = build_reading_table(preview.readings, "" if as_points else mapping.base_iri)
@@ -54,6 +54,9 @@ def print_mapping_preview(
     print_rejections(preview, describe_unchecked_guesses(mapping_file))
     if preview.conflicts is not None:
         print_warning(preview.conflicts.describe())
+    warn_of_guessed_zone(mapping_file.read_text("utf-8", "replace"))
+    warn_of_wrong_zone(preview.notes)
+    return preview
 
 
 def _print_register_preview(mapping_file: Path, register: Register, preview: ImportPreview) -> None:
@@ -79,9 +82,14 @@ def print_rejections(preview: ImportPreview, further_notes: Sequence[str] = ()) 
         [
             f"rejected rows: {len(preview.rejections):,}",
             *(f"  {rejection}" for rejection in preview.rejections[:_PRINTED_REJECTIONS]),
-            *(f"note: {note}" for note in (*preview.notes, *further_notes)),
         ]
     )
+    print_notes([*preview.notes, *further_notes])
+
+
+def print_notes(notes: Sequence[str]) -> None:
+    """Print the notes about a mapping to standard error."""
+    _print_lines([f"note: {note}" for note in notes])
 
 
 def _print_lines(lines: Sequence[str]) -> None:
@@ -89,9 +97,24 @@ def _print_lines(lines: Sequence[str]) -> None:
         print(escape_control_characters(line), file=sys.stderr)
 
 
-def print_warning(text: str) -> None:
-    """Print a warning to standard error, so that it stands out."""
-    click.secho(f"\nWARNING: {escape_control_characters(text)}", fg="red", bold=True, err=True)
+def warn_of_guessed_zone(mapping_text: str) -> None:
+    """Print a warning if the zone of a mapping is still the guess of its draft."""
+    if has_guessed_zone(mapping_text):
+        print_warning(
+            "the zone UTC is only a guess, because the file states none. Set `zone` in the mapping and remove its "
+            "mark `# guess:`, or draft again with --zone"
+        )
+
+
+def warn_of_wrong_zone(notes: Sequence[str]) -> bool:
+    """Print a warning if any notes say that a file contradicts the mapping's zone. Return whether they do."""
+    is_wrong = any(note.startswith(WRONG_ZONE_TAG) for note in notes)
+    if is_wrong:
+        print_warning(
+            "a file states an offset that contradicts the mapping's zone (see the note above). Correct `zone`, or "
+            "draft a mapping for that file"
+        )
+    return is_wrong
 
 
 def map_without_spark(mapping: MappingPlan, spark: SparkOptions, purpose: str) -> ImportPreview | None:

@@ -16,8 +16,9 @@ from triplewire.clients.historic.register import Register
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
-from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
-from .preview import print_rejections, print_warning, split_quad
+from .options import LoadDestination, SparkOptions, is_option_given
+from .preview import print_rejections, split_quad
+from .terminal import print_warning
 
 _MAX_REMOVED_FRACTION: Final = 0.5
 _OPTIONS_FOR_PARTS: Final = ("out", "report", "quarantine", "master", "spark_conf")
@@ -71,13 +72,10 @@ class RegisterDestination:
             )
         self._replace(Register.from_quads(self.mapping, result.quads))
 
-    def load_part_files(self, directory: str, _: LoadPacingOptions, spark: SparkOptions) -> None:
+    def load_part_files(self, directory: str, spark: SparkOptions) -> None:
         """Replace the register with the quads in the parts of `directory`. Raises like `load_rows`."""
         files = open_part_files(directory, spark.start_session)
-        lines: list[str] = []
-        for part in files.manifest_entries:
-            with files.open(part) as content:
-                lines += [line.decode().removesuffix("\n") for line in content]
+        lines = [line.decode().removesuffix("\n") for line in files.read_lines()]
         self._replace(Register.from_quads(self.mapping, map(split_quad, lines)))
 
     def _replace(self, register: Register) -> None:

@@ -39,14 +39,22 @@ def find_history(client: SparqlClient, name: str) -> History:
 class PointUploader:
     """A sender of lines of TSV, each with the columns of the key, a time and a value, to one history.
 
+    `on_edits` receives the IDs of each chunk's backfills.
+
     Attributes:
         result: The sum of the broker's responses so far.
         previous_line_count: The number of lines that an earlier run had sent.
     """
 
     def __init__(
-        self, editor: HistoryEditor, key_columns: Sequence[str], retry_timeout_s: float = _DEFAULT_RETRY_TIMEOUT_S
+        self,
+        editor: HistoryEditor,
+        key_columns: Sequence[str],
+        retry_timeout_s: float = _DEFAULT_RETRY_TIMEOUT_S,
+        *,
+        on_edits: Callable[[Sequence[str]], None] = lambda _: None,
     ) -> None:
+        self._on_edits = on_edits
         self._editor = editor
         self._header = "\t".join(f"?{name}" for name in (*key_columns, "time", "value")).encode() + b"\n"
         self._retry_timeout_s = retry_timeout_s
@@ -86,11 +94,13 @@ class PointUploader:
     def upload_lines(self, lines: Iterator[bytes]) -> Iterator[int]:
         """Send lines in chunks, and yield the number of lines in each chunk once the broker has acknowledged it."""
         while chunk := _read_chunk(lines):
-            self.result += send_with_retries(
+            result = send_with_retries(
                 partial(self._editor.upload, self._header + b"".join(chunk)),
                 self._retry_timeout_s,
                 lambda: "a part of the points is stored, so run this again",
             )
+            self.result += result
+            self._on_edits(result.edits)
             yield len(chunk)
 
 

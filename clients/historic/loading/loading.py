@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pyoxigraph import RdfFormat
+from pyoxigraph import RdfFormat, Store
 
 from triplewire.clients.historic.part_files import (
     DownloadFileFunction,
@@ -71,12 +71,13 @@ def load_into_data_directory(
     engine: str | None = None,
     graph: str | None = None,
     on_progress: Callable[[int], None] = lambda _: None,
+    before_load: Callable[[Store], None] = lambda _: None,
 ) -> float:
     """Bulk-load the N-Quads files into the data directory of a stopped broker, and return the seconds taken.
 
     A new directory gets one snapshot. An existing directory gets journal records for the new quads only.
     `on_progress` receives the total number of bytes read. An interrupted load starts from the beginning and
-    gives the same result.
+    gives the same result. `before_load` may read the store while the directory is locked.
 
     Raises:
         StoreError: A broker uses the directory, or the directory cannot be written.
@@ -95,6 +96,7 @@ def load_into_data_directory(
         on_progress(bytes_read)
 
     with OfflineRdfLoader(data, engine) as loader:
+        before_load(loader.store)
         try:
             source = files.open_concatenated(count_bytes)
             loader.load(source, RdfFormat.N_QUADS, files.directory, graph, may_have_markers=False)

@@ -11,9 +11,10 @@ import hashlib
 import json
 import math
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
@@ -191,16 +192,25 @@ class InputFingerprintFile:
 
         `fingerprint` is the hash of the inputs, and `manifest` is the hash of the output's manifest.
         """
+        document = self._read()
+        return (document.get("inputs"), document.get("manifest")) == (fingerprint, manifest)
+
+    def read_notes(self) -> tuple[str, ...]:
+        """Return the notes that were saved with the hashes."""
+        return tuple(self._read().get("notes", ()))
+
+    def _read(self) -> dict[str, Any]:
         try:
             with self._path.open("rb") as file:
                 document = json.loads(file.read(_MAX_STATE_FILE_BYTES))
         except (OSError, ValueError, RecursionError):
-            return False
-        return bool(document == {"inputs": fingerprint, "manifest": manifest})
+            return {}
+        return document if isinstance(document, dict) else {}
 
-    def save(self, fingerprint: str, manifest: str) -> None:
-        """Record the hash of a mapping run's inputs (`fingerprint`) with the hash of its output's manifest."""
-        self._path.write_text(json.dumps({"inputs": fingerprint, "manifest": manifest}), encoding="utf-8")
+    def save(self, fingerprint: str, manifest: str, notes: Sequence[str] = ()) -> None:
+        """Record the hashes of a mapping run's inputs and of its manifest, with the notes that a reuse must repeat."""
+        document = {"inputs": fingerprint, "manifest": manifest, "notes": notes}
+        self._path.write_text(json.dumps(document), encoding="utf-8")
 
     def remove(self) -> None:
         """Delete the saved hash of the inputs, once the N-Quads files that were mapped from them are gone."""

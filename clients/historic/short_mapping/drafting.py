@@ -16,6 +16,7 @@ from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, MappingPlan, MappingSource, PercentEncoding
+from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
 from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
 
 from .column_units import (
@@ -60,6 +61,7 @@ _MAX_SERIES_WITH_UNITS: Final = 100
 _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
 _GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ', re.MULTILINE)
+_GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,9 @@ class MappingDraft:
     failure: str = ""
     series_names: tuple[str, ...] = ()
     """The properties or entities that share the only value column, and so may need different units."""
+    first_row: tuple[str, ...] = ()
+    states_sensor: bool = False
+    """Whether a line above the table names the sensor."""
 
 
 def draft_mapping_from_csv(path: Path) -> str:
@@ -110,7 +115,15 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
             )
             + text
         )
-    return MappingDraft(text, sheet.column_names, key, failure, _find_series(sheet, key.roles)[1])
+    return MappingDraft(
+        text,
+        sheet.column_names,
+        key,
+        failure,
+        series_names=_find_series(sheet, key.roles)[1],
+        first_row=sheet.first_data_rows[0],
+        states_sensor=not key.roles.sensor_columns and bool(find_sensor_name_above_table(sheet)),
+    )
 
 
 @contextmanager
@@ -126,9 +139,10 @@ def _open_csv_sample(path: Path) -> Iterator[CsvSample]:
         try:
             sheet = stack.enter_context(open_table_sample(files))
         except SourceError as error:  # The user does not know the name of an unpacked file.
-            raise SourceError(
-                str(error).replace(str(files[0]), str(path)) if len(files) == 1 else str(error)
-            ) from error
+            message = str(error).replace(str(files[0]), str(path)) if len(files) == 1 else str(error)
+            if len(titles := list_visible_sheets(path)) > 1:
+                message += f"; only the first sheet is read, so move the right one of {', '.join(titles)} to the front"
+            raise SourceError(message) from error
         yield sheet
 
 
@@ -236,6 +250,11 @@ def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
     return (
         f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`, and remove the mark",
     )
+
+
+def has_guessed_zone(mapping_text: str) -> bool:
+    """Return whether a mapping of readings still has the zone that its draft wrote because the file states none."""
+    return bool(_GUESSED_ZONE_REGEX.search(mapping_text))
 
 
 def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:

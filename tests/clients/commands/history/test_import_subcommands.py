@@ -7,7 +7,7 @@ from support.hand_made_parts import observations, write_parts
 
 from triplewire.clients import cli
 
-SUBCOMMANDS = ("draft", "generate", "parts")
+SUBCOMMANDS = ("draft", "generate", "parts", "undo")
 
 
 @pytest.fixture(autouse=True)

@@ -10,6 +10,7 @@ from support.hand_made_parts import observations, write_parts
 
 from triplewire.clients import cli
 from triplewire.clients.commands.history import load as cli_history_load
+from triplewire.clients.historic.parts.report import MappingReport
 
 LINES = observations(20)
 
@@ -105,7 +106,7 @@ def mapped(form, tmp_path, monkeypatch):
     monkeypatch.setattr(
         cli_history_load,
         "_run_mapping_job",
-        lambda job, *_, **__: produced.append(write_parts(Path(job.output_folder), LINES)),
+        lambda job, *_, **__: produced.append(write_parts(Path(job.output_folder), LINES)) or MappingReport(),
     )
     produced = []
     assert run_load(*arguments, "--url", "http://127.0.0.1:9") == 3

@@ -1,0 +1,162 @@
+"""The command `import draft`, which writes a first mapping for a file and checks it."""
+
+from __future__ import annotations
+
+import tomllib
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from triplewire.clients.commands.help import SectionedCommand, format_examples
+from triplewire.clients.historic.errors import HistoryError, SparkRequired
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import is_local_path, to_local_path
+from triplewire.clients.historic.parts.report import RejectedRowLimit
+from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
+from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
+from triplewire.clients.historic.short_mapping.drafting import MappingDraft
+from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
+
+from .draft_questions import Draft, ZoneParam, draft_with_choices
+from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
+from .preview import print_mapping_preview, warn_of_guessed_zone
+from .terminal import print_warning
+
+# A draft that is only printed gets a shorter check than a dry run.
+_MAX_CHECKED_VALUES: Final = 10_000
+
+
+class _LocalSample(click.Path):
+    """The path of a file to draft from. A URL gets advice, because its file may well exist."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if "://" in str(value) and not is_local_path(value):
+            self.fail(
+                f"a draft reads local files: download a sample, draft from it, and then import {value}", param, ctx
+            )
+        return super().convert(to_local_path(str(value)), param, ctx)
+
+
+@click.command(
+    cls=SectionedCommand,
+    short_help="Write a first mapping for a file",
+    epilog=format_examples(
+        "triplewire import draft readings.csv --out readings.toml",
+        "triplewire import draft readings.csv --zone Europe/Rome --sensor roof --column temp",
+    ),
+)
+@click.option(
+    "--out",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write the mapping to this file, and show the first readings.",
+)
+@click.option(
+    "--as",
+    "kind",
+    type=click.Choice(["readings", "register"]),
+    help="Whether the rows are readings with times, or things such as stations.  [detected]",
+)
+@click.option("--zone", type=ZoneParam(), help="Time zone of the times without an offset, such as Europe/Berlin.")
+@click.option("--sensor", metavar="NAME", help="Name of the one sensor that made all readings.")
+@click.option(
+    "--sensor-column",
+    "sensor_columns",
+    metavar="COLUMN",
+    multiple=True,
+    help="Column that names the sensor, or the thing of a register. Repeat it if several do that together.",
+)
+@click.option(
+    "--column",
+    "kept_columns",
+    metavar="COLUMN",
+    multiple=True,
+    help="Column of values to keep. Repeat it for each.  [all]",
+)
+@spark_options
+@click.argument("file", type=_LocalSample(exists=True, path_type=Path))
+def draft(
+    *,
+    file: Path,
+    out: Path | None,
+    kind: DraftKind | None,
+    zone: str | None,
+    sensor: str | None,
+    sensor_columns: tuple[str, ...],
+    kept_columns: tuple[str, ...],
+    spark: SparkOptions,
+) -> None:
+    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
+
+    FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder of similar files. A file of things without
+    times is drafted as a register.
+
+    On a terminal, the command asks for the zone, the sensor and the columns to keep, unless an option or the file
+    states them. Elsewhere it guesses. Check the lines that are marked as guesses.
+
+    The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
+    readings, as `triplewire import --dry-run` does.
+    """
+    if sensor is not None and (sensor_columns or kind == "register" or not sensor.strip()):
+        raise click.UsageError("--sensor takes a name, and cannot be combined with --sensor-column or --as register")
+    if out is not None and out.exists():
+        raise click.ClickException(f"{out} already exists: name a new file")
+    corrections = DraftCorrections(
+        kind="readings" if sensor else kind or "",
+        zone=zone or "",
+        sensor_name=sensor or "",
+        sensor_columns=sensor_columns if sensor or sensor_columns else None,
+    )
+    drafted = draft_with_choices(file, corrections, kept_columns)
+    if out is None:
+        _print_draft(drafted, file)
+    else:
+        _save_draft(drafted, file, out, spark)
+
+
+def _print_draft(drafted: Draft, file: Path) -> None:
+    print(drafted.text, end="", flush=True)
+    warn_of_guessed_zone(drafted.text)
+    if failure := _describe_failure(drafted) or _check_first_rows(drafted, file):
+        print_warning(f"the draft failed: {failure}")
+
+
+def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> None:
+    with out.open("x", encoding="utf-8") as mapping_file:
+        mapping_file.write(drafted.text)
+    failure = _describe_failure(drafted)
+    if isinstance(drafted, MappingDraft) and drafted.key.times is None:
+        raise click.ClickException(f"the draft in {out} is incomplete: {failure}")
+    mapping = read_mapping(out)
+    preview = print_mapping_preview(out, mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
+    if failure and preview.conflicts is not None:
+        failure = "rows give one observation different values"  # The preview has printed the details.
+    if failure := failure or _describe_rejections(preview):
+        print_warning(f"the draft in {out} failed: {failure}")
+
+
+def _describe_failure(drafted: Draft) -> str:
+    if not isinstance(drafted, MappingDraft):
+        return ""
+    return drafted.failure if drafted.key.times is not None else f"{drafted.failure}, with --as register"
+
+
+def _check_first_rows(drafted: Draft, file: Path) -> str:
+    """Run a draft on the start of its file, and return why an import would fail, or an empty string."""
+    try:
+        mapping = parse_toml_mapping(tomllib.loads(drafted.text), file)
+        return _describe_rejections(preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=0))
+    except SparkRequired:
+        return ""
+    except (HistoryError, tomllib.TOMLDecodeError) as error:
+        return str(error)
+
+
+def _describe_rejections(preview: ImportPreview) -> str:
+    count = len(preview.rejections)
+    if RejectedRowLimit.parse(DEFAULT_MAX_REJECTED).allows(count, preview.checked_rows):
+        return ""
+    return (
+        f"it rejects {count:,} of {preview.checked_rows:,} checked rows, and an import allows {DEFAULT_MAX_REJECTED}. "
+        f"The first is {preview.rejections[0]}"
+    )

@@ -1,0 +1,122 @@
+"""Enters a running import in the log, and warns of earlier imports of its files with another mapping."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from typing import Final, Self
+
+from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.clients.historic.loading.dataset_undo import leaves_readings, record_present_quads
+from triplewire.clients.historic.loading.history_undo import leaves_points
+from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
+from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.history_editor import HistoryEditor
+
+from .terminal import print_warning
+
+# A history lists a backfill for as long as it can undo it.
+_LISTED_EDIT_NS: Final = 7 * 86_400 * 10**9
+_MAX_WARNINGS: Final = 5
+
+
+class ImportRecorder:
+    """A context manager that records one run of an import. A failure to record does not stop the import.
+
+    `destination` is the broker's URL, or the data directory of a stopped broker.
+    """
+
+    def __init__(self, origin: ImportOrigin, destination: str) -> None:
+        self._origin = origin
+        self._destination = destination
+        self._record: ImportRecord | None = None
+
+    def start_load(self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup) -> None:
+        """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`."""
+        with _report_failure():
+            if not has_observations(parts.read_blocks()) or (record := self._open(parts, None, graph)) is None:
+                return
+            try:
+                record_present_quads(record, lookup)
+            except ConnectionLost:
+                if record.created_ns == record.last_run_ns:  # No run has stored anything.
+                    record.remove()
+                    self._record = None
+                raise
+            self._warn(record, lambda earlier: leaves_readings(earlier, record, lookup))
+
+    def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor) -> None:
+        """Record an import into a history, before it stores anything. Raises `ConnectionLost`."""
+
+        def has_stored_points(earlier: ImportRecord) -> bool:
+            if earlier.last_run_ns < time.time_ns() - _LISTED_EDIT_NS:
+                return earlier.destination == self._destination
+            return not earlier.read_edits().isdisjoint(edit.edit for edit in editor.edits())
+
+        with _report_failure():
+            if (record := self._open(parts, history, None)) is not None:
+                self._warn(record, lambda earlier: has_stored_points(earlier) and leaves_points(earlier, record))
+
+    def add_edits(self, edits: Iterable[str]) -> None:
+        """Record the IDs of backfills that the broker has acknowledged."""
+        if self._record is not None:
+            with _report_failure():
+                self._record.add_edits(edits)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        # An import that has started during this one must count this one as later.
+        if self._record is not None:
+            with suppress(OSError):
+                self._record.record_run()
+
+    def _open(self, parts: NQuadsPartFiles, history: str | None, graph: str | None) -> ImportRecord | None:
+        self._record = ImportLog(os.environ).open_record(parts, self._origin, self._destination, history, graph)
+        if self._record is None:
+            print("note: the parts are remote or too large to be kept for `triplewire import undo`", file=sys.stderr)
+        return self._record
+
+    def _warn(self, record: ImportRecord, leaves_behind: Callable[[ImportRecord], bool]) -> None:
+        records = reversed(ImportLog(os.environ).list_records())
+        warned_keys: set[str] = set()
+        # The same import can have gone to several brokers, or to several addresses of this one.
+        for earlier in sorted(records, key=lambda earlier: earlier.destination != self._destination):
+            is_other_mapping = earlier.origin.mapping_hash != self._origin.mapping_hash
+            if not is_other_mapping or earlier.history != record.history or earlier.content_key in warned_keys:
+                continue
+            file = self._origin.find_shared_file(earlier.origin)
+            if file is None or not leaves_behind(earlier):
+                continue
+            if len(warned_keys) == _MAX_WARNINGS:
+                print_warning("there are more such imports, which `triplewire import undo` lists")
+                return
+            warned_keys.add(earlier.content_key)
+            option = "--url" if "://" in self._destination else "--data"
+            print_warning(
+                f"{file.name} was imported on {format_start(earlier)} with another mapping "
+                f"({earlier.origin.mapping_name}). Those readings stay beside the new ones. If they are wrong, run: "
+                f"triplewire import undo {earlier.id} {option} {shlex.quote(self._destination)}"
+            )
+
+
+def format_start(record: ImportRecord) -> str:
+    """Return the local time at which an import started."""
+    return f"{datetime.fromtimestamp(record.created_ns / 1e9, UTC).astimezone():%Y-%m-%d %H:%M}"
+
+
+@contextmanager
+def _report_failure() -> Iterator[None]:
+    try:
+        yield
+    except ConnectionLost:
+        raise
+    except (ClientError, OSError, SyntaxError, ValueError) as error:
+        print(f"note: this import is not recorded for `triplewire import undo`: {error}", file=sys.stderr)

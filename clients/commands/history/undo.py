@@ -1,0 +1,72 @@
+"""The command `import undo`, which lists the imports of readings, and removes the readings of some."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+import click
+
+from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options
+from triplewire.clients.commands.help import SectionedCommand, format_examples
+from triplewire.clients.historic.loading.dataset_undo import undo_import
+from triplewire.clients.historic.loading.history_undo import undo_backfills
+from triplewire.clients.historic.loading.import_log import ImportLog, ImportRecord
+from triplewire.clients.historic.loading.online import OnlineLoadSettings
+from triplewire.clients.prefixes import escape_control_characters
+from triplewire.clients.sparql import SparqlClient
+
+from .options import LoadDestination
+from .progress import show_spinner
+from .recording import format_start
+
+_RETRY_TIMEOUT_S = OnlineLoadSettings().retry_timeout_s
+
+
+@click.command(
+    cls=SectionedCommand,
+    short_help="Remove the readings of an earlier import",
+    epilog=format_examples("triplewire import undo", "triplewire import undo 3fa2c1d8"),
+)
+@broker_options()
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> None:
+    """Remove the readings of earlier imports from a running broker. Without an ID, list the imports.
+
+    The command knows the imports that you have made on this machine. It keeps the readings that the broker had before
+    an import, those that your other imports have stated too, and the descriptions of sensors.
+
+    After an interruption, run the same command again.
+    """
+    records = ImportLog(os.environ).list_records()
+    if not ids:
+        for record in records:
+            print(*map(escape_control_characters, _describe_import(record)), sep="  ")
+        return
+    if unknown := set(ids) - {record.id for record in records}:
+        raise click.UsageError(f"there is no import {min(unknown)}; `triplewire import undo` lists the imports")
+    with LoadDestination(url, None, None, None, access).create_client() as client:
+        # The newest comes first, so that no readings are handed to an import that is undone next.
+        for record in reversed(records.copy()):
+            if record.id in ids:
+                with show_spinner("removing"):
+                    summary = _undo_import(record, records, client)
+                record.remove()
+                records.remove(record)
+                print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
+
+
+def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient) -> str:
+    if record.history is None:
+        return f"{undo_import(record, records, client, _RETRY_TIMEOUT_S):,} quads removed"
+    undo_backfills(record, records, client, _RETRY_TIMEOUT_S)
+    return f"the history {record.history} is as without it"
+
+
+def _describe_import(record: ImportRecord) -> list[str]:
+    files = record.origin.files
+    source = files[0].name if files else "(parts or remote sources)"
+    if len(files) > 1:
+        source += f" and {len(files) - 1} more"
+    target = f"history {record.history}" if record.history else record.graph or "dataset"
+    return [record.id, format_start(record), source, record.origin.mapping_name, record.destination, target]

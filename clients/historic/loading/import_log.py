@@ -1,0 +1,239 @@
+"""The log of the imports that this user has made on this machine, from which an import can be undone.
+
+The broker does not know which file a reading came from. So each import leaves a folder in the user's state directory:
+
+- `record.json` has the fields of `ImportRecord`. It is written last.
+- `parts/` has the import's parts.
+- `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
+- `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
+
+To undo an import safely, the log must have all later ones. It therefore forgets the oldest first.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from triplewire.broker.runtime.files import write_atomically
+from triplewire.clients.historic.part_files import MANIFEST_FILE, NQuadsPartFiles, is_local_path, to_local_path
+from triplewire.clients.historic.parts.output import hash_mapping_plan
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.sources.unpacked import list_local_files
+
+from .resume import ensure_state_folder, short_hash
+
+MAX_RECORDS: Final = 1000
+MAX_BYTES: Final = 1 << 30
+_RECORD_FILE: Final = "record.json"
+_PRESENT_FILE: Final = "present.nq.gz"
+_EDITS_FILE: Final = "edits.txt"
+_READ_BYTES: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class SourceFile:
+    """A local file that an import has read, with the SHA-256 hash of its content."""
+
+    path: str
+    size: int
+    digest: str
+
+    @classmethod
+    def read(cls, path: Path, size: int) -> SourceFile:
+        """Hash the first `size` bytes of a file. Raises `OSError`."""
+        digest = hashlib.sha256()
+        with path.open("rb") as file:
+            while chunk := file.read(min(_READ_BYTES, size - file.tell())):
+                digest.update(chunk)
+        return cls(str(path), size, digest.hexdigest())
+
+    @property
+    def name(self) -> str:
+        """The name without the folder."""
+        return Path(self.path).name
+
+
+@dataclass(frozen=True, slots=True)
+class ImportOrigin:
+    """The mapping and the files from which parts were made. `files` is empty unless all sources are local files."""
+
+    mapping_name: str = ""
+    mapping_hash: str = ""
+    files: tuple[SourceFile, ...] = ()
+
+    @classmethod
+    def read(cls, mapping_file: Path, plan: MappingPlan) -> ImportOrigin:
+        """Hash the sources of a mapping, and the mapping without their names. Raises `OSError`."""
+        paths = [
+            list_local_files(source.path) if is_local_path(source.path) and not source.uses_spark_reader else []
+            for source in plan.sources
+        ]
+        files = [SourceFile.read(path, path.stat().st_size) for each in paths for path in each] if all(paths) else []
+        sources = tuple(replace(source, name="", path="") for source in plan.sources)
+        rules = tuple(replace(rule, source_name="") for rule in plan.rules)
+        return cls(mapping_file.name, hash_mapping_plan(replace(plan, sources=sources, rules=rules)), tuple(files))
+
+    def find_shared_file(self, earlier: ImportOrigin) -> SourceFile | None:
+        """Return a file that an earlier import has read too: under any name, or before rows were appended to it."""
+        digests = {file.digest for file in earlier.files}
+        earlier_by_path = {file.path: file for file in earlier.files}
+        for file in self.files:
+            if file.digest in digests:
+                return file
+            start = earlier_by_path.get(file.path)
+            if start is not None and start.size < file.size and SourceFile.read(Path(file.path), start.size) == start:
+                return file
+        return None
+
+
+@dataclass(slots=True)
+class ImportRecord:
+    """One import, with all its resumed and repeated runs. The field names, apart from `folder`, are JSON keys.
+
+    Attributes:
+        destination: The broker's URL, or the data directory of a stopped broker.
+        content_key: A hash that is equal for imports of the same readings, whatever their destination.
+        created_ns: The start of the first run.
+        last_run_ns: The start or the end of the last run.
+        displaced_ids: The imports into a history that must be sent again before this one counts as undone.
+    """
+
+    folder: Path
+    destination: str
+    history: str | None
+    graph: str | None
+    origin: ImportOrigin
+    content_key: str
+    created_ns: int
+    last_run_ns: int
+    displaced_ids: Sequence[str] = ()
+
+    @property
+    def id(self) -> str:
+        """The name by which the user undoes the import."""
+        return self.folder.name
+
+    def open_parts(self) -> NQuadsPartFiles:
+        """Open the copy of the import's parts. Raises `PartFilesError`."""
+        return NQuadsPartFiles(str(self.folder / "parts"))
+
+    @property
+    def knows_present_lines(self) -> bool:
+        """Whether the import could find out what the dataset had before it."""
+        return (self.folder / _PRESENT_FILE).exists()
+
+    def read_present_lines(self) -> Iterator[bytes]:
+        """Yield the quads that the import has stated but not added."""
+        with gzip.open(self.folder / _PRESENT_FILE) as lines:
+            yield from lines
+
+    def save_present_lines(self, lines: Iterable[bytes]) -> None:
+        """Replace the quads that the import has stated but not added. If `lines` raises, nothing changes."""
+        temporary = self.folder / f"{_PRESENT_FILE}.{os.getpid()}"
+        with gzip.open(temporary, "wb", compresslevel=1) as file:
+            file.writelines(lines)
+        temporary.replace(self.folder / _PRESENT_FILE)
+
+    def read_edits(self) -> set[str]:
+        """Return the IDs of the import's backfills."""
+        path = self.folder / _EDITS_FILE
+        return set(path.read_text("utf-8").split()) if path.exists() else set()
+
+    def add_edits(self, edits: Iterable[str]) -> None:
+        """Record the IDs of further backfills."""
+        with (self.folder / _EDITS_FILE).open("a", encoding="utf-8") as file:
+            file.writelines(f"{edit}\n" for edit in edits)
+
+    def record_run(self) -> None:
+        """Record that the import is running now."""
+        self.last_run_ns = max(self.last_run_ns, time.time_ns())
+        self.save()
+
+    def save(self) -> None:
+        """Write the fields."""
+        document = asdict(self)
+        del document["folder"]
+        write_atomically(self.folder / _RECORD_FILE, json.dumps(document).encode(), private=True)
+
+    def remove(self) -> None:
+        """Forget the import."""
+        (self.folder / _RECORD_FILE).unlink(missing_ok=True)
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class ImportLog:
+    """The folder with the records of all imports. Its methods raise `OSError`."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._folder = ensure_state_folder(environment) / "imports"
+
+    def list_records(self) -> list[ImportRecord]:
+        """Return the readable records, oldest first."""
+        records = []
+        for path in self._folder.glob(f"*/{_RECORD_FILE}"):
+            with suppress(FileNotFoundError, ValueError, KeyError, TypeError):
+                records.append(_read_record(path))
+        return sorted(records, key=lambda record: record.created_ns)
+
+    def open_record(
+        self, parts: NQuadsPartFiles, origin: ImportOrigin, destination: str, history: str | None, graph: str | None
+    ) -> ImportRecord | None:
+        """Return the record of an import that is about to run, and create it unless this is a further run.
+
+        Return None if the parts are remote or too large to be kept. The log then forgets all imports.
+        """
+        records = self.list_records()
+        size = _measure_parts(parts) if is_local_path(parts.directory) else MAX_BYTES + 1
+        if size > MAX_BYTES:
+            shutil.rmtree(self._folder, ignore_errors=True)
+            return None
+        # The name of a file counts, because a mapping can read it.
+        content = [(file.name, file.digest) for file in origin.files] or parts.manifest_hash
+        key = short_hash(repr((content, origin.mapping_hash, history, graph)))
+        folder = self._folder / short_hash(f"{destination} {key}")[:8]
+        # The order of the imports must survive a clock that is set back.
+        now_ns = max([time.time_ns(), *(record.last_run_ns + 1 for record in records)])
+        record = next((record for record in records if record.folder == folder), None)
+        if record is None:
+            _make_room(records, size)
+            _copy_parts(parts, folder / "parts")
+            record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
+        record.last_run_ns = now_ns
+        record.save()
+        return record
+
+
+def _read_record(path: Path) -> ImportRecord:
+    document = json.loads(path.read_bytes())
+    files = tuple(SourceFile(**file) for file in document["origin"]["files"])
+    origin = ImportOrigin(**document["origin"] | {"files": files})
+    return ImportRecord(**document | {"folder": path.parent, "origin": origin})
+
+
+def _measure_parts(parts: NQuadsPartFiles) -> int:
+    return sum((to_local_path(parts.directory) / part.name).stat().st_size for part in parts.manifest_entries)
+
+
+def _make_room(records: Sequence[ImportRecord], size: int) -> None:
+    """Remove the oldest records until one more of `size` bytes fits."""
+    for count, record in enumerate(reversed(records), start=2):
+        size += sum(path.stat().st_size for path in record.folder.rglob("*"))
+        if count > MAX_RECORDS or size > MAX_BYTES:
+            record.remove()
+
+
+def _copy_parts(parts: NQuadsPartFiles, target: Path) -> None:
+    shutil.rmtree(target.parent, ignore_errors=True)  # An interrupted copy has no record.
+    for name in (MANIFEST_FILE, *(part.name for part in parts.manifest_entries)):
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(to_local_path(parts.directory) / name, target / name)

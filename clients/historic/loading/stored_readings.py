@@ -1,0 +1,200 @@
+"""Finds out which readings of a recorded import a dataset has.
+
+A *reading* here is a subject of the class `sosa:Observation` or `qudt:QuantityValue`. Parts keep the lines of a subject
+together, so the dataset is asked for a batch of subjects at a time. The answer goes into a small store, which compares
+literals as the dataset does.
+
+Most imports share few observations with the dataset, or none. So `select_shared_readings` first asks only which of the
+observations exist, which costs a small fraction of the load.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby, islice, pairwise
+from typing import Final, Protocol
+
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse
+
+from triplewire.broker.values.namespaces import RDF
+from triplewire.clients.historic.lexical import SOSA
+from triplewire.clients.historic.short_mapping.names import QUDT
+from triplewire.clients.solutions import Solution
+from triplewire.clients.sparql import SparqlClient
+
+from .import_log import ImportRecord
+from .retries import send_with_retries
+
+_TYPE: Final = NamedNode(f"{RDF}type")
+_OBSERVATION: Final = NamedNode(f"{SOSA}Observation")
+_OBSERVATION_MARK: Final = f"> {_TYPE} {_OBSERVATION} ".encode()
+_RESULT_LINK_REGEX: Final = re.compile(rf"^(\S+) <{re.escape(SOSA)}hasResult> (<[^>]*>)".encode(), re.MULTILINE)
+_RESULT_MARK: Final = f"> {_TYPE} <{QUDT}QuantityValue> ".encode()
+_SUBJECTS_PER_BATCH: Final = 1000
+_SUBJECT_REGEX: Final = re.compile(rb'<([^<>"\s]*)> ')
+_NAMED_GRAPH_REGEX: Final = re.compile(rb'^\S+ \S+ (?:<[^>]*>|".*"\S*) <[^>]*> \.$', re.MULTILINE)
+
+
+class QuadLookup(Protocol):
+    """A reader of the dataset that an import loads into."""
+
+    def has_observations(self) -> bool:
+        """Return whether any graph has an observation."""
+
+    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[str]:
+        """Return those of some IRIs that are observations, either in the default graph or in any named graph."""
+
+    def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[Quad]:
+        """Return the quads of some IRIs, either in the default graph or in all named graphs."""
+
+
+class BrokerLookup:
+    """A `QuadLookup` for a running broker. Once the broker has answered, an outage is waited for as in a load."""
+
+    def __init__(self, client: SparqlClient, retry_timeout_s: float) -> None:
+        self._client = client
+        self._retry_timeout_s = retry_timeout_s
+        self._has_answered = False
+
+    def has_observations(self) -> bool:
+        """Query whether any graph has an observation. Raises `ClientError`, as the other methods do."""
+        pattern = f"?s a {_OBSERVATION}"
+        return bool(self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1"))
+
+    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
+        """Query which of some IRIs are observations."""
+        rows = self._select_for_subjects(subjects, f"?s a {_OBSERVATION}", in_named_graphs=in_named_graphs)
+        return [str(row["s"])[1:-1] for row in rows]
+
+    def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
+        """Query the quads of some IRIs."""
+        rows = self._select_for_subjects(subjects, "?s ?p ?o", in_named_graphs=in_named_graphs)
+        return [Quad(row["s"], row["p"], row["o"], row.get("g")) for row in rows]  # type: ignore[arg-type]
+
+    def _select_for_subjects(self, subjects: Sequence[str], pattern: str, *, in_named_graphs: bool) -> list[Solution]:
+        if in_named_graphs:
+            pattern = f"GRAPH ?g {{ {pattern} }}"
+        return self._select(f"SELECT * {{ VALUES ?s {{ <{'> <'.join(subjects)}> }} {pattern} }}")
+
+    def _select(self, query: str) -> list[Solution]:
+        if self._has_answered:
+            return send_with_retries(lambda: self._client.select(query), self._retry_timeout_s, lambda: "try again")
+        rows = self._client.select(query)
+        self._has_answered = True
+        return rows
+
+
+class StoreLookup:
+    """A `QuadLookup` for the store of a stopped broker."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def has_observations(self) -> bool:
+        """Return whether any graph has an observation."""
+        return next(self._store.quads_for_pattern(None, _TYPE, _OBSERVATION), None) is not None
+
+    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
+        """Return those of some IRIs that are observations."""
+        quads = self.find_quads(subjects, in_named_graphs=in_named_graphs)
+        return [str(quad.subject)[1:-1] for quad in quads if (quad.predicate, quad.object) == (_TYPE, _OBSERVATION)]
+
+    def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
+        """Return the quads of some IRIs."""
+        return [
+            quad
+            for subject in subjects
+            for quad in self._store.quads_for_pattern(NamedNode(subject), None, None)
+            if isinstance(quad.graph_name, DefaultGraph) != in_named_graphs
+        ]
+
+
+def has_observations(lines: Iterable[bytes]) -> bool:
+    """Return whether lines or blocks of N-Quads have an observation."""
+    return any(_OBSERVATION_MARK in line for line in lines)
+
+
+def read_readings(record: ImportRecord) -> Iterator[list[bytes]]:
+    """Yield the lines of each reading of an import, with the graph into which the import has put them."""
+    for _, group in groupby(record.open_parts().read_lines(), key=lambda line: line[: line.find(b" ")]):
+        lines = list(group)
+        text = b"".join(lines)
+        if (_OBSERVATION_MARK in text or _RESULT_MARK in text) and _SUBJECT_REGEX.match(text):
+            yield lines if record.graph is None else [_add_graph(line, record.graph) for line in lines]
+
+
+def read_result_links(record: ImportRecord) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each observation of an import with its result, both in angle brackets."""
+    for block in record.open_parts().read_blocks():
+        yield from _RESULT_LINK_REGEX.findall(block)
+
+
+def get_subject(lines: Sequence[bytes]) -> bytes:
+    """Return the subject of a reading, in angle brackets."""
+    return lines[0].partition(b" ")[0]
+
+
+def select_shared_readings(record: ImportRecord, lookup: QuadLookup) -> Iterator[list[bytes]]:
+    """Yield the observations of an import that the dataset has too, perhaps with other quads, and their results."""
+    if not lookup.has_observations():
+        return
+    subjects: set[bytes] = set()
+    observations = _list_observations(record)
+    while batch := list(islice(observations, _SUBJECTS_PER_BATCH)):
+        for in_named_graphs in {is_in_named_graph for _, is_in_named_graph in batch}:
+            iris = lookup.find_observations([iri for iri, _ in batch], in_named_graphs=in_named_graphs)
+            subjects.update(f"<{iri}>".encode() for iri in iris)
+    if subjects:
+        subjects |= {result for observation, result in read_result_links(record) if observation in subjects}
+        yield from (lines for lines in read_readings(record) if get_subject(lines) in subjects)
+
+
+def _list_observations(record: ImportRecord) -> Iterator[tuple[str, bool]]:
+    """Yield the IRI of each observation, and whether it goes into a named graph. Other lines are not looked at."""
+    for block in record.open_parts().read_blocks():
+        for before, after in pairwise(block.split(_OBSERVATION_MARK)):
+            if match := _SUBJECT_REGEX.fullmatch(before.rpartition(b"\n")[2] + b"> "):
+                yield match[1].decode(), record.graph is not None or after.startswith(b"<")
+
+
+def _add_graph(line: bytes, graph: str) -> bytes:
+    if _NAMED_GRAPH_REGEX.match(line):
+        return line
+    return line.rstrip().removesuffix(b".") + f"<{graph}> .\n".encode()
+
+
+def batch_readings(readings: Iterable[list[bytes]]) -> Iterator[list[list[bytes]]]:
+    """Group readings into batches for one request each, leaving out those without lines."""
+    filled = filter(None, readings)
+    while batch := list(islice(filled, _SUBJECTS_PER_BATCH)):
+        yield batch
+
+
+def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> Store | None:
+    """Return what the dataset has about the subjects of some readings, or None if it has nothing."""
+    subjects = [get_subject(lines)[1:-1].decode() for lines in batch]
+    named_count = len(_NAMED_GRAPH_REGEX.findall(b"".join(map(b"".join, batch))))
+    quads: list[Quad] = []
+    if named_count:
+        quads += lookup.find_quads(subjects, in_named_graphs=True)
+    if named_count < sum(map(len, batch)):
+        quads += lookup.find_quads(subjects, in_named_graphs=False)
+    if not quads:
+        return None
+    store = Store()
+    store.extend(quads)
+    return store
+
+
+def parse_lines(lines: Sequence[bytes]) -> dict[bytes, Quad]:
+    """Return the quad of each line of N-Quads. Raises `SyntaxError`."""
+    return dict(zip(lines, parse(b"".join(lines), RdfFormat.N_QUADS), strict=True))
+
+
+def select_stored_lines(readings: Iterable[list[bytes]], lookup: QuadLookup) -> Iterator[bytes]:
+    """Yield the lines of some readings that the dataset has."""
+    for batch in batch_readings(readings):
+        if (stored := fetch_subjects(batch, lookup)) is not None:
+            quads = parse_lines([line for lines in batch for line in lines])
+            yield from (line for line, quad in quads.items() if quad in stored)

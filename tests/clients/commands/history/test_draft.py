@@ -1,0 +1,169 @@
+"""Tests of the questions, options and warnings of `triplewire import draft`, and of the warnings about zones."""
+
+import os
+import pty
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+from support import preloaded
+
+from triplewire.clients import SparqlClient, cli
+
+READINGS = "time,place_of_it,temp,rh\n2024-07-01 12:00,lab,21.5,40\n2024-07-01 13:00,lab,22.5,41\n"
+STATED = "Site: North\nUTC offset: +01:00\n\ntime,temp,note\n2024-07-01 12:00,21.5,\n2024-07-01 13:00,22.5,\n"
+REGISTER = "station_id,name,installed,docks\n007,Harbour,2020-05-04 10:30,30\n008,Park,2021-06-14 11:00,18\n"
+END_OF_INPUT = "\x04"
+
+
+@pytest.fixture(autouse=True)
+def working_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    Path("lab.csv").write_text(READINGS)
+
+
+def run_on_terminal(arguments, answers, **streams):
+    """Run `triplewire import` on a pseudo-terminal, and return its exit code. A further question aborts it."""
+    ours, theirs = pty.openpty()
+    streams = {"stdin": theirs, "stdout": theirs, "stderr": theirs} | streams
+    with preloaded.Popen(
+        [sys.executable, "-P", "-m", "triplewire.clients", "import", *arguments], **streams
+    ) as process:
+        os.close(theirs)
+        os.write(ours, ("".join(f"{answer}\n" for answer in answers) + END_OF_INPUT).encode())
+        try:
+            while os.read(ours, 65536):
+                pass
+        except OSError:
+            pass  # Reading a pty fails once the other side is closed.
+    os.close(ours)
+    return process.returncode
+
+
+def draft_on_terminal(answers, *options, file="lab.csv"):
+    assert run_on_terminal(["draft", file, "--out", "m.toml", *options], answers) == 0
+    return Path("m.toml").read_text()
+
+
+def summarize(text):
+    mapping = tomllib.loads(text)
+    return mapping["time"].get("zone"), mapping["sensor"], [table["value"] for table in mapping["observation"]]
+
+
+def test_bad_answers_are_asked_again():
+    text = draft_on_terminal(["", "Europe/Rom", "Europe/Rome", "9", "place", "1", "time", "rh"])
+    assert summarize(text) == ("Europe/Rome", {"column": "place_of_it"}, ["rh"])
+    assert "# guess:" not in text
+
+
+def test_empty_answers_accept_the_sensor_and_the_columns():
+    text = draft_on_terminal(["UTC", "", "", ""])
+    assert summarize(text) == ("UTC", "sensor/lab", ["temp", "rh"])
+    assert "# guess:" not in text
+
+
+def test_options_replace_the_questions_with_and_without_a_terminal(capsys):
+    options = ("--zone", "+01:00", "--sensor", "roof top", "--column", "temp")
+    text = draft_on_terminal([], *options)
+    assert summarize(text) == ("+01:00", "sensor/roof%20top", ["temp"])
+    assert cli.run(["import", "draft", "lab.csv", *options]) == 0
+    assert capsys.readouterr() == (text, "")
+
+
+def test_nothing_is_asked_that_the_file_states():
+    Path("lab.csv").write_text(STATED)
+    assert summarize(draft_on_terminal([])) == ("+01:00", "sensor/North", ["temp"])
+
+
+@pytest.mark.slow
+def test_register_gets_its_zone_ids_and_columns():
+    Path("lab.csv").write_text(REGISTER)
+    (description,) = tomllib.loads(draft_on_terminal(["Europe/Oslo", "name", "2, installed"]))["description"]
+    assert description["sensor"] == {"column": "name"}
+    assert description["properties"] == {
+        "installed": {"column": "installed", "datatype": "dateTime", "zone": "Europe/Oslo"}
+    }
+
+
+@pytest.mark.slow
+def test_files_of_a_folder_can_name_the_sensors():
+    Path("rooms").mkdir()
+    for name in ("lab", "hall"):
+        Path(f"rooms/{name}.csv").write_text(READINGS)
+    assert summarize(draft_on_terminal(["UTC", "", ""], file="rooms"))[1] == {"column": "$file"}
+
+
+@pytest.mark.slow
+def test_unanswered_question_writes_no_mapping():
+    assert run_on_terminal(["draft", "lab.csv", "--out", "m.toml"], []) == cli.EXIT_INTERRUPTED
+    assert not Path("m.toml").exists()
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("stream", ["stdout", "stdin"])
+def test_nothing_is_asked_if_a_stream_is_redirected(stream):
+    assert run_on_terminal(["draft", "lab.csv"], [], **{stream: subprocess.DEVNULL}) == 0
+
+
+@pytest.mark.parametrize(
+    ("options", "code"),
+    [
+        (["--zone", "Mars"], 2),
+        (["--column", "time"], 2),
+        (["--sensor", " "], 2),
+        (["--sensor", "a", "--sensor-column", "place_of_it"], 2),
+        (["--sensor-column", "nothing"], 1),
+    ],
+)
+def test_invalid_option_writes_no_mapping(options, code):
+    assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml", *options]) == code
+    assert not Path("m.toml").exists()
+
+
+@pytest.mark.parametrize(("options", "count"), [([], 1), (["--zone", "UTC"], 0)])
+def test_each_command_warns_while_the_zone_is_a_guess(options, count, capsys):
+    for arguments in (
+        ["draft", "lab.csv", *options],
+        ["draft", "lab.csv", "--out", "m.toml", *options],
+        ["--mapping", "m.toml", "--dry-run"],
+        ["--mapping", "m.toml", "--no-spark", "--out", "parts"],
+    ):
+        assert cli.run(["import", *arguments]) == 0
+        assert capsys.readouterr().err.count("WARNING") == count
+
+
+@pytest.mark.parametrize("out", [[], ["--out", "m.toml"]])
+def test_draft_that_rejects_too_many_rows_says_so(out, capsys):
+    Path("lab.csv").write_text("time,t\n" + "".join(f"2024-02-{day}T00:00Z,1.5\n" for day in range(20, 32)))
+    assert cli.run(["import", "draft", "lab.csv", *out]) == 0
+    assert capsys.readouterr().err.count("WARNING") == 1
+
+
+def test_saved_draft_reports_a_conflict_beyond_the_dry_run(monkeypatch, capsys):
+    monkeypatch.setattr(
+        "triplewire.clients.historic.plain.preview.preview_files.__kwdefaults__", {"max_values": 2, "max_quads": 9}
+    )
+    Path("lab.csv").write_text(
+        "time,t\n" + "".join(f"2024-02-0{day}T00:00Z,{day}.5\n" for day in "1234") + "2024-02-01T00:00Z,9.5\n"
+    )
+    assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 0
+    assert Path("m.toml").read_text().startswith("# FAILED")
+    assert capsys.readouterr().err.count("WARNING") == 1
+
+
+def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewhere(empty_broker, capsys):
+    Path("lab.csv").write_text(STATED)
+    Path("next.csv").write_text(STATED.replace("+01:00", "+02:00"))
+    assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 0
+    assert "WARNING" not in capsys.readouterr().err
+    arguments = ["next.csv", "--mapping", "m.toml", "--no-spark", "--url", empty_broker.http]
+
+    with SparqlClient(empty_broker.http) as client:
+        assert run_on_terminal(arguments, [""]) == 1
+        assert not client.ask("ASK { ?s ?p ?o }")
+        assert cli.run(["import", *arguments]) == 0  # This run reuses the parts.
+        assert client.ask("ASK { ?s ?p ?o }")
+    assert capsys.readouterr().err.count("WARNING") == 1

@@ -1,0 +1,266 @@
+"""Tests of the warning about an earlier import, and of `triplewire import undo`."""
+
+import re
+from pathlib import Path
+from random import Random
+
+import pytest
+from support.examples import slow_after
+from support.running import RunningBroker
+from support.spark import shared_session
+
+from triplewire.clients import ConnectionLost, HistoryEditor, SparqlClient, cli
+
+HISTORY = '''
+[history.readings]
+query = """PREFIX sosa: <http://www.w3.org/ns/sosa/>
+SELECT * { GRAPH <urn:live> { ?o sosa:madeBySensor ?sensor ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value } }"""
+key = ["sensor"]
+value = "value"
+time = "time"
+'''
+MAPPING = """
+base = "http://example.org/"
+sensor = {{ column = "room" }}
+source = {{ path = "a.csv" }}
+time = {{ column = "time", zone = "{zone}" }}
+observation = [{{ property = "t", value = "t"{unit} }}]
+"""
+MAPPINGS = {
+    "utc": MAPPING.format(zone="UTC", unit=', unit = "°F"'),
+    "rome": MAPPING.format(zone="Europe/Rome", unit=', unit = "°C"'),
+    "bare": MAPPING.format(zone="+01:00", unit=""),
+}
+HOURS_BY_FILE = {"a": range(4, 10), "b": range(8, 14), "c": range(5, 7)}
+SOSA = "PREFIX sosa: <http://www.w3.org/ns/sosa/> "
+TO_HISTORY = ("--history", "readings")
+TARGETS = {"dataset": (), "graph": ("--graph", "urn:g"), "history": TO_HISTORY}
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("broker")
+    (folder / "broker.toml").write_text(HISTORY)
+    broker = RunningBroker.start(f"--config={folder}/broker.toml", f"--data={folder}/data", memory=False)
+    yield broker.http
+    broker.kill()
+
+
+class Site:
+    """A broker, and a user who imports into it."""
+
+    def __init__(self, url, client, capsys):
+        self.url = url
+        self.client = client
+        self.capsys = capsys
+        self.engine = ("--no-spark",)
+
+    def clear(self):
+        self.client.update("DROP ALL")
+        self.client.edit_history("readings").delete(start="2000-01-01")
+
+    def run(self, *arguments):
+        return cli.run(["import", *arguments, "--url", self.url])
+
+    def import_file(self, file, mapping, *options):
+        """Import a file, and return the IDs of the imports that it warns of."""
+        self.capsys.readouterr()
+        assert self.run(f"{file}.csv", "--mapping", f"{mapping}.toml", *self.engine, *options) == 0
+        return re.findall(r"triplewire import undo (\w+)", self.capsys.readouterr().err)
+
+    def list_ids(self):
+        self.capsys.readouterr()
+        assert self.run("undo") == 0
+        return [line.split()[0] for line in self.capsys.readouterr().out.splitlines()]
+
+    def read_all(self):
+        quads = self.client.select("SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }")
+        points = b"".join(self.client.download_points("readings", "text/tab-separated-values"))
+        return {*(tuple(str(row.get(name)) for name in "spog") for row in quads), *points.splitlines()}
+
+    def compute_result(self, imports, *options):
+        """Return what the broker has after only these imports."""
+        self.clear()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("XDG_STATE_HOME", str(Path("elsewhere").absolute()))
+            for file, mapping in imports:
+                self.import_file(file, mapping, *options)
+        return self.read_all()
+
+
+@pytest.fixture
+def site(url, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    for name, text in MAPPINGS.items():
+        Path(f"{name}.toml").write_text(text, encoding="utf-8")
+    for name, hours in HOURS_BY_FILE.items():
+        # Values recur, so that a shifted reading can equal another.
+        rows = "".join(f"lab,2024-07-01 {hour:02}:00,{20 + hour // 3}\n" for hour in hours)
+        Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
+    with SparqlClient(url) as client:
+        site = Site(url, client, capsys)
+        site.clear()
+        yield site
+
+
+@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("target", ["dataset", "history"])
+def test_import_with_another_mapping_names_the_one_to_undo(site, target, engine, tmp_path_factory, monkeypatch):
+    options = TARGETS[target]
+    if engine == "spark":
+        session = shared_session(tmp_path_factory)
+        monkeypatch.setattr("triplewire.clients.historic.spark.session.spark_session", lambda *_, **__: session)
+        site.engine = ()
+    assert site.import_file("a", "utc", *options) == []
+    (wrong_id,) = site.import_file("a", "rome", *options)
+    doubled = site.read_all()
+
+    assert site.run("undo", wrong_id) == 0
+    corrected = site.read_all()
+    assert site.import_file("a", "rome", *options) == []
+    assert doubled > corrected == site.compute_result([("a", "rome")], *options)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seed", slow_after(0, range(8)))
+@pytest.mark.parametrize("target", TARGETS)
+def test_undone_imports_leave_the_result_of_the_others(site, target, seed):
+    rng = Random(seed)
+    waiting = rng.sample([(file, mapping) for file in HOURS_BY_FILE for mapping in MAPPINGS], 5)
+    import_by_id, results = {}, []
+    while waiting or import_by_id:
+        if waiting and (len(import_by_id) < 2 or rng.random() < 0.6):
+            site.import_file(*waiting[-1], *TARGETS[target])
+            import_by_id[site.list_ids()[-1]] = waiting.pop()
+        else:
+            id_ = rng.choice(list(import_by_id))
+            assert site.run("undo", id_) == 0
+            del import_by_id[id_]
+            results.append((list(import_by_id.values()), site.read_all()))
+
+    for imports, result in results:
+        assert result == site.compute_result(imports, *TARGETS[target])
+
+
+@pytest.mark.parametrize("target", ["graph", "history"])
+def test_undo_keeps_what_the_broker_had_before(site, target):
+    before = site.compute_result([("b", "utc")], *TARGETS[target])
+    site.import_file("a", "utc", *TARGETS[target])
+    site.import_file("a", "utc", *TARGETS[target])
+    assert site.run("undo", *site.list_ids()) == 0
+    assert site.read_all() == before
+    assert site.list_ids() == []
+
+
+def test_undo_keeps_descriptions_and_what_a_later_value_needs(site):
+    description = 'description = [{ sensor = { column = "room" }, label = "room" }]\n'
+    Path("utc.toml").write_text(MAPPINGS["utc"] + description, encoding="utf-8")
+    site.import_file("c", "utc")
+    site.client.update(SOSA + "INSERT { ?o sosa:hasSimpleResult 99 } WHERE { ?o sosa:hasSimpleResult 21e0 }")
+    assert site.run("undo", *site.list_ids()) == 0
+
+    predicates = [row["p"].value for row in site.client.select("SELECT ?p { ?s ?p ?o }")]
+    assert sorted(re.split("[/#]", iri)[-1] for iri in predicates) == [
+        *("hasSimpleResult", "label", "madeBySensor", "observedProperty", "resultTime", "type")
+    ]
+    assert site.client.ask(SOSA + "ASK { ?o sosa:hasSimpleResult 99 }")
+
+
+def test_file_is_recognized_after_it_has_grown_or_was_renamed(site):
+    site.import_file("c", "utc")
+    (first_id,) = site.list_ids()
+    Path("renamed.csv").write_bytes(Path("c.csv").read_bytes())
+    with Path("c.csv").open("a") as file:
+        file.write("lab,2024-07-01 20:00,1\n")
+    assert site.import_file("c", "rome") == [first_id]
+    assert site.import_file("renamed", "bare") == [first_id]
+
+
+def test_no_warning_unless_earlier_readings_of_the_file_stay(site):
+    Path("unit.toml").write_text(MAPPING.format(zone="+01:00", unit=', unit = "K"'))
+    site.import_file("c", "bare")
+    assert site.import_file("c", "unit") == []
+    assert site.import_file("b", "utc") == []
+    site.clear()
+    assert site.import_file("c", "rome") == []
+
+
+@pytest.mark.parametrize("target", ["dataset", "history"])
+def test_undo_refuses_a_broker_without_the_import(site, target):
+    site.import_file("c", "utc", *TARGETS[target])
+    (id_,) = site.list_ids()
+    site.client.update("DROP ALL")
+    editor = site.client.edit_history("readings")
+    if target == "history":
+        editor.undo(editor.edits()[0].edit)
+    assert (site.run("undo", id_), site.run("undo", "unknown")) == (1, 2)
+    assert site.list_ids() == [id_]
+
+
+def test_interrupted_undo_still_restores_the_points_of_a_later_import(site, monkeypatch):
+    site.import_file("a", "utc", *TO_HISTORY)
+    site.import_file("b", "utc", *TO_HISTORY)
+    first_id = site.list_ids()[0]
+
+    def fail(*_):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(HistoryEditor, "upload", fail)
+        assert site.run("undo", first_id) == cli.EXIT_INTERRUPTED
+    assert site.run("undo", first_id) == 0
+    assert site.read_all() == site.compute_result([("b", "utc")], *TO_HISTORY)
+
+
+def test_undo_does_not_bring_back_deleted_points(site):
+    site.import_file("a", "utc", *TO_HISTORY)
+    site.import_file("b", "utc", *TO_HISTORY)
+    site.client.edit_history("readings").delete(start="2024-07-01T13:00")
+    before = site.read_all()
+    assert site.run("undo", site.list_ids()[0]) == 1
+    assert site.read_all() == before
+
+
+def test_warning_comes_before_anything_is_stored(site, monkeypatch):
+    site.import_file("c", "utc")
+
+    def fail(*_, **__):
+        raise ConnectionLost("no update gets through")
+
+    monkeypatch.setattr(SparqlClient, "update", fail)
+    site.capsys.readouterr()
+    assert site.run("c.csv", "--mapping", "rome.toml", "--no-spark") == cli.EXIT_UNREACHABLE
+    assert "import undo" in site.capsys.readouterr().err
+
+
+def test_log_forgets_the_oldest_imports(site, monkeypatch):
+    monkeypatch.setattr("triplewire.clients.historic.loading.import_log.MAX_RECORDS", 2)
+    site.import_file("a", "bare")
+    site.import_file("b", "bare")
+    second_id = site.list_ids()[1]
+    site.import_file("c", "bare")
+    assert site.list_ids()[:-1] == [second_id]
+
+    monkeypatch.setattr("triplewire.clients.historic.loading.import_log.MAX_BYTES", 10)
+    site.import_file("c", "utc")
+    assert site.list_ids() == []
+
+
+@pytest.mark.slow
+def test_import_into_a_stopped_broker_is_undone_after_its_start(site, capsys):
+    for mapping in ("rome", "utc"):
+        assert cli.run(["import", "a.csv", "--mapping", f"{mapping}.toml", "--no-spark", "--data", "data"]) == 0
+    warned_ids = re.findall(r"triplewire import undo (\w+)", capsys.readouterr().err)
+    first_id, second_id = site.list_ids()
+    assert warned_ids == [first_id]
+
+    broker = RunningBroker.start("--data=data", memory=False)
+    try:
+        assert cli.run(["import", "undo", second_id, "--data", "data"]) == 0
+        with SparqlClient(broker.http) as client:
+            count = len(client.select("SELECT * { ?s ?p ?o }"))
+            assert cli.run(["import", "undo", first_id, "--url", broker.http]) == 0
+            assert (count, client.ask("ASK { ?s ?p ?o }")) == (9 * len(HOURS_BY_FILE["a"]), False)
+    finally:
+        broker.kill()
