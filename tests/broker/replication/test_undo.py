@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import httpx
@@ -11,7 +12,11 @@ from support.kafka_topics import delete_records
 from support.sharing import wait_for_same_dataset
 from support.undoing import post_undo
 
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.outbound.kafka import close_consumer
+from triplewire.broker.replication import topic
 from triplewire.clients import cli
+from triplewire.clients.kafka.journal import KafkaJournalTopics, read_message_batches, read_partition_offset_range
 
 pytestmark = pytest.mark.slow
 
@@ -54,3 +59,26 @@ def test_replica_undoes_and_the_next_writer_recognizes_a_retry(sharing, kafka, c
     assert rows(replica, "SELECT ?v { :room :t ?v }") == ["2"]
     delete_records(kafka, sharing.topic)
     assert post_undo(replica, sequence=mistake).status_code == httpx.codes.GONE
+
+
+def test_bisection_ends_shortly_before_each_record(sharing, monkeypatch):
+    broker = sharing.start()
+    for number in range(40):
+        update(broker, f"INSERT DATA {{ :a :p {number} }}")
+    monkeypatch.setattr(topic, "_MAX_SCANNED_OFFSETS", 4)
+    topics = KafkaJournalTopics(JournalConfig(kafka=sharing.kafka.address, topic=sharing.topic))
+    partition = topics.journal_records_partition
+
+    async def check():
+        consumer = await topics.open_consumer()
+        try:
+            start, end = await read_partition_offset_range(consumer, partition)
+            batches = [batch async for batch in read_message_batches(consumer, partition, start, end)]
+            offsets = [message.offset for batch in batches for message in batch if message.key is None]
+            for sequence in (1, 2, 17, 39, 40):
+                offset = await topic.find_offset_before_record(consumer, partition, sequence, start, end)
+                assert 0 <= offsets[sequence - 1] - offset < 20
+        finally:
+            await close_consumer(consumer)
+
+    asyncio.run(check())
