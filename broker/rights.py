@@ -207,6 +207,11 @@ class Access:
         return strip_issuer(self.client_id)
 
     @property
+    def author(self) -> str:
+        """The name under which the journal records the client's updates."""
+        return self.client_id
+
+    @property
     def is_anonymous(self) -> bool:
         """Whether the caller has sent no login to a broker with authentication. Its `client_id` names an address."""
         return False

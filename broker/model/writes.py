@@ -56,7 +56,7 @@ class Update:
     is_trusted: Final[bool] = False
     call: Final[NamedCall | None] = None
     is_internal: Final[bool] = False
-    author: Final[str] = ""
+    author: Final[str] = field(default="", compare=False)
     planner: Final[Callable[[Store, Callable[[], None] | None], QuadDelta] | None] = None
 
     @property
@@ -137,7 +137,7 @@ class GraphStoreWrite:
     is_bulk: bool = False
     precondition: GraphPrecondition | None = None
     is_internal: bool = False
-    author: str = ""
+    author: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

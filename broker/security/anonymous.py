@@ -27,6 +27,11 @@ class AnonymousAccess(Access):
         """Always true."""
         return True
 
+    @property
+    def author(self) -> str:
+        """One name for all such callers, so that the journal does not store their addresses."""
+        return ANONYMOUS_SENDER_ID
+
     def require_scope(self, scope: Scope) -> None:
         """Raise `Unauthorized` if callers without a login lack `scope`."""
         if scope not in self.scopes:

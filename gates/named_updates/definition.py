@@ -79,7 +79,7 @@ class NamedUpdate:
                 graphs = unite_names(graphs, frozenset({callers.identify(access)}))
             rights = _extend_rights(rights.readable_graphs, rights.writable_graphs, graphs)
         try:
-            update = self._binder.bind(values, rights, is_trusted=is_trusted)
+            update = self._binder.bind(values, rights, is_trusted=is_trusted, author=access.author)
         except ValueError as error:
             raise MalformedRequest(f"{error!s:.500}") from error
         if is_trusted and (self._read_graph_variables or self._written_graph_variables):

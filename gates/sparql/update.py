@@ -10,7 +10,6 @@ import asyncio
 import re
 import time
 from collections.abc import Callable
-from dataclasses import replace
 from typing import NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.config import Config
@@ -38,7 +37,7 @@ from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, JSON_CONTENT_TY
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 from triplewire.gates.named_updates.registry import NamedUpdates
 
-from .authors import attach_author, get_author
+from .authors import attach_author
 from .idempotency import (
     KEY_HEADER,
     RequestIdempotencyKey,
@@ -133,7 +132,7 @@ class UpdateGate:
                 access.require_any_update()
                 return apply(_read_form(request.parse_form(body), access), access, may_queue)
             sparql = request.decode_body(body).removeprefix(BOM)
-            update = Update(sparql, using_graphs, using_named_graphs, access.rights, author=get_author(access))
+            update = Update(sparql, using_graphs, using_named_graphs, access.rights, author=access.author)
             return apply(update, access, may_queue)
 
         return FastPathOperation(None if is_form else Scope.UPDATE, execute)
@@ -220,8 +219,7 @@ class UpdateGate:
     def _authorize(self, write: Update | NamedCall, access: Access) -> Update:
         """Return the update to apply, with the rights that it has. Raise `RequestError` if the client may send none."""
         if isinstance(write, NamedCall):
-            update = self._named_updates.bind(write.name, write.values, access)
-            return replace(update, author=get_author(access)) if access.client_id else update
+            return self._named_updates.bind(write.name, write.values, access)
         if Scope.UPDATE not in access.scopes:
             access.require_any_update()
             if write.sparql != _PROBE:
@@ -382,7 +380,7 @@ def update_from_form(form: UrlParameters, access: Access) -> Update:
 
 
 def _build_update(sparql: str, parameters: UrlParameters, access: Access) -> Update:
-    return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights, author=get_author(access))
+    return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights, author=access.author)
 
 
 def _get_using_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:

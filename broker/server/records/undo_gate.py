@@ -27,7 +27,7 @@ from triplewire.broker.update.undo import PendingUndo
 from triplewire.broker.wire.records import UNDO_SUBPATH, UndoRequest
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
-from triplewire.gates.sparql.authors import read_author
+from triplewire.gates.sparql.authors import identify_author
 from triplewire.gates.sparql.idempotency import compute_request_fingerprint, read_idempotency_key
 
 from .histories import HistoryOutline, outline_histories
@@ -129,7 +129,7 @@ def _build_update(undo: UndoRequest, request: HttpRequest) -> Update:
     access.require_scope(Scope.UPDATE)
     if access.rights.writable_graphs is not None:
         raise Forbidden("an undo can change any graph, so this client needs the right to write them all")
-    update = Update("", author=read_author(request))
+    update = Update("", author=identify_author(request))
     key = read_idempotency_key(request)
     return update if key is None else key.attach_to_write_request(update, access, _fingerprint(undo))
 

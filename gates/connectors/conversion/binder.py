@@ -24,12 +24,15 @@ class UpdateBinder:
         with suppress(ValueError):
             self._prepared_template = PreparedTemplate(profile, update_id)
 
-    def bind(self, values: Mapping[str, object], rights: Rights = ALL_RIGHTS, *, is_trusted: bool = False) -> Update:
+    def bind(
+        self, values: Mapping[str, object], rights: Rights = ALL_RIGHTS, *, is_trusted: bool = False, author: str = ""
+    ) -> Update:
         """Build the update from a value or None for each variable. Raise `ValueError` if a value is invalid."""
         if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
-            return Update(text, (), (), rights, is_trusted=is_trusted)
+            return Update(text, (), (), rights, is_trusted=is_trusted, author=author)
         try:
-            return replace(self._profile.update(self._update_id, values), rights=rights, is_trusted=is_trusted)
+            update = self._profile.update(self._update_id, values)
+            return replace(update, rights=rights, is_trusted=is_trusted, author=author)
         except ProfileError as error:
             variable = error.path.partition(".forcedBindings.")[2]
             prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
