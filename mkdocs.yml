@@ -83,6 +83,7 @@ nav:
       - quickstart.md
       - building.md
   - Bring data in:
+      - use/rdf.md
       - use/inputs.md
       - use/device-messages.md
       - use/import.md
