@@ -9,9 +9,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right, insort
 from functools import cached_property
 
-from .meter_window import DEEP_FALL_RATIO, HOUR_US, MarginReader, Window
+from .meter_window import DEEP_FALL_RATIO, WEEK_US, MarginReader, Window
 
-WEEK_US = 7 * 24 * HOUR_US
 _NEARBY_CHANGES = 1000
 # Sorting a slice again is faster than moving it by more than this share of its length.
 _MAX_MOVED_SHARE = 0.1
@@ -21,7 +20,7 @@ class NearbyRises:
     """The rises near the falls between two times. A fall is identified by the time of its lower reading."""
 
     def __init__(self, margins: MarginReader, window: Window, first_fall_us: int, last_fall_us: int) -> None:
-        self._window = window = margins.widen(
+        self._window = window = margins.add_runs(
             window, lambda wider: _lacks_earlier(wider, first_fall_us), lambda wider: _lacks_later(wider, last_fall_us)
         )
         numbers, firsts, _ = window.runs

@@ -31,8 +31,10 @@ from itertools import pairwise
 from operator import lt
 from typing import NamedTuple
 
-from .meter_rises import WEEK_US, NearbyRises
-from .meter_window import HOUR_US, MAX_BLIP_US, MarginReader, Window, find_falls, is_deep_fall
+from triplewire.broker.history.points import MAX_TIME_US
+
+from .meter_rises import NearbyRises
+from .meter_window import HOUR_US, MAX_BLIP_US, WEEK_US, MarginReader, Window, find_falls, is_deep_fall
 from .number_reader import NumberReader, Reading
 
 # The reach of a dropout is a week, and this many readings other than zero. A meter that stands still has no limit.
@@ -66,19 +68,31 @@ class MeterRule:
         self._series_id = series_id
         self.restarts = restarts
         self._max_dropout_readings = _MAX_DROPOUT_READINGS_OF_TOTAL if restarts is False else _MAX_DROPOUT_READINGS
-        self.margins = MarginReader(reader, series_id, self._max_dropout_readings + 1)
+        self.margins = MarginReader(reader, series_id)
 
-    def may_be_in_dropout(self, reading: Reading) -> bool:
-        """Return False only if no fall before a reading can be a dropout that includes it."""
-        if self._has_greater_within_reach(reading):
+    def has_only_rises(self, times: list[int], numbers: list[float], *, is_start_believed: bool) -> bool:
+        """Return True only if each step between consecutive readings is a plain difference. This loads no margins.
+
+        `is_start_believed` says that this method has returned True for readings that end with the first of these.
+        """
+        if len(times) == 1:
             return True
-        change = self._reader.find_change_before(self._series_id, reading)
-        return change is not None and change[1] > reading[1]
-
-    def may_be_blip(self, reading: Reading) -> bool:
-        """Return False only if the meter does not fall from a reading soon enough for that to be a blip."""
-        change = self._reader.find_change_after(self._series_id, reading, reading[0] + MAX_BLIP_US + 1)
-        return change is not None and change[1] < reading[1]
+        if numbers != sorted(numbers):
+            return False
+        reader, series_id = self._reader, self._series_id
+        first, last = (times[0], numbers[0]), (times[-1], numbers[-1])
+        next_change = reader.find_change_after(series_id, last, times[-1] + MAX_BLIP_US + 1)
+        if next_change is not None and next_change[1] < numbers[-1]:  # the last readings may be a blip
+            return False
+        if is_start_believed:
+            return True
+        # A meter that has stood still until now has not returned from any fall. That saves the search for the fall.
+        if numbers[0] == numbers[-1] and not reader.list_first(series_id, times[-1] + 1, MAX_TIME_US, 1):
+            return True
+        if self._has_greater_within_reach(first):
+            return False
+        previous_change = reader.find_change_before(series_id, first)
+        return previous_change is None or previous_change[1] < numbers[0]
 
     def judge(self, times: list[int], numbers: list[float]) -> tuple[Window, list[Verdict]]:
         """Return a window around consecutive readings, and the verdicts on their steps that are no plain difference.
@@ -86,11 +100,11 @@ class MeterRule:
         A verdict replaces the earlier ones that it covers.
         """
         first_us, last_us = times[0], times[-1]
-        bare_window = Window(times, numbers)
-        window = self.margins.widen(
-            bare_window,
-            lambda wider: wider is bare_window or self._lacks_earlier(wider, wider.find_reading(first_us)),
-            lambda wider: wider is bare_window or self._lacks_later(wider, wider.find_reading(last_us)),
+        window = self.margins.add_readings(
+            Window(times, numbers),
+            lambda wider: self._lacks_earlier(wider, wider.find_reading(first_us)),
+            lambda wider: self._lacks_later(wider, wider.find_reading(last_us)),
+            exact_count=self._max_dropout_readings + 1,
         )
         first, last = window.find_reading(first_us), window.find_reading(last_us)
         verdicts = [

@@ -73,16 +73,10 @@ def read_judged_steps(
     With `fill`, the use across ignored readings is shared by time among their steps. Otherwise it belongs to the last.
     """
     rule = MeterRule(reader, series_range[0], restarts)
-    follows_plain_batch = False
+    is_plain = False
     for steps in read_plain_steps(reader, series_range):
-        times, numbers = steps.times, steps.numbers
-        is_plain = len(times) == 1 or (
-            numbers == sorted(numbers)
-            and not rule.may_be_blip((times[-1], numbers[-1]))
-            and (follows_plain_batch or not rule.may_be_in_dropout((times[0], numbers[0])))
-        )
+        is_plain = rule.has_only_rises(steps.times, steps.numbers, is_start_believed=is_plain)
         yield steps if is_plain else _apply_rule(rule, steps, fill=fill)
-        follows_plain_batch = is_plain
 
 
 def _apply_rule(rule: MeterRule, steps: Steps, *, fill: bool) -> Steps:

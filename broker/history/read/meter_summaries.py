@@ -65,8 +65,12 @@ def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], 
     if times[end - 1] < end_us and first <= end < len(times) and times[end] <= shared_until_us:
         cut_steps.append(end)
     reading = max(abs(numbers[first - 1]), abs(numbers[end - 1]))
+    is_plain = increases is differences and row.increase == row.difference
     row.increase = round_use(sum(increases[first:end], row.increase or 0.0), reading)
-    row.difference = round_use(sum(differences[first:end], row.difference or 0.0), reading)
+    if is_plain:
+        row.difference = row.increase
+    else:
+        row.difference = round_use(sum(differences[first:end], row.difference or 0.0), reading)
     for index in cut_steps:
         overlap_us = min(times[index], end_us) - max(times[index - 1], start_us)
         duration_us = times[index] - times[index - 1]

@@ -13,21 +13,25 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
-from itertools import accumulate, compress, count
-from operator import lt, ne
-from typing import NamedTuple
+from itertools import accumulate, compress, count, repeat
+from operator import gt, lt, ne, sub
+from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US
 
 from .number_reader import NumberReader, Reading
 
 HOUR_US = 3600 * 10**6
+WEEK_US = 7 * 24 * HOUR_US
 MAX_BLIP_US = 2 * HOUR_US
 # A deep fall ends below this share of the earlier reading.
 DEEP_FALL_RATIO = 0.9
 # Whether a run is a blip depends on its neighbors, and on whether those are blips.
 _UNCERTAIN_RUNS = 2
-_MIN_MARGIN_READINGS, _MAX_FIRST_MARGIN_READINGS = 256, 1280
+_MIN_MARGIN_READINGS, _MAX_FIRST_MARGIN_READINGS = 64, 1280
+# From this many readings in an average run, finding the changes in SQL is faster than fetching all readings.
+_MIN_READINGS_PER_SPARSE_RUN = 8
+_CHANGES_PER_MARGIN, _CHANGES_MARGIN_US = 256, 48 * HOUR_US
 _REMEMBERED_RUNS = 16
 
 
@@ -39,6 +43,10 @@ def is_deep_fall(earlier: float, later: float) -> bool:
 def find_falls(numbers: list[float]) -> Iterator[int]:
     """Return the index of each number that is less than the previous one."""
     return compress(count(1), map(lt, numbers[1:], numbers))
+
+
+def _find_changes(numbers: list[float]) -> list[int]:
+    return list(compress(count(1), map(ne, numbers[1:], numbers)))
 
 
 class Runs(NamedTuple):
@@ -88,6 +96,25 @@ class Window:
         """Return the index of the reading at a time."""
         return bisect_left(self.times, time_us)
 
+    def without_repetitions(self) -> Window:
+        """Return a window with only the first and the last reading of each run."""
+        firsts = _find_changes(self.numbers)
+        indexes = sorted({0, *firsts, *(first - 1 for first in firsts), len(self.numbers) - 1})
+        times, numbers = [self.times[index] for index in indexes], [self.numbers[index] for index in indexes]
+        return Window(times, numbers, has_oldest=self.has_oldest, has_newest=self.has_newest)
+
+    def with_earlier(self, readings: list[Reading], *, has_oldest: bool = False) -> Window:
+        """Return a window that starts with more readings."""
+        times = [time_us for time_us, _ in readings] + self.times
+        numbers = [number for _, number in readings] + self.numbers
+        return Window(times, numbers, has_oldest=has_oldest, has_newest=self.has_newest)
+
+    def with_later(self, readings: list[Reading], *, has_newest: bool = False) -> Window:
+        """Return a window that ends with more readings."""
+        times = self.times + [time_us for time_us, _ in readings]
+        numbers = self.numbers + [number for _, number in readings]
+        return Window(times, numbers, has_oldest=self.has_oldest, has_newest=has_newest)
+
     def count_nonzero_between(self, earlier: int, later: int) -> int:
         """Count the readings other than zero that lie between two indexes."""
         return self._nonzero_counts[later] - self._nonzero_counts[earlier + 1]
@@ -99,7 +126,7 @@ class Window:
     @cached_property
     def _runs_and_blips(self) -> tuple[Runs, list[tuple[int, int]]]:
         numbers = self.numbers
-        firsts = [0, *compress(count(1), map(ne, numbers[1:], numbers))]
+        firsts = [0, *_find_changes(numbers)]
         lasts = [first - 1 for first in firsts[1:]] + [len(numbers) - 1]
         runs = Runs([numbers[first] for first in firsts], firsts, lasts)
         # The order matters: a spike can have a reading halfway down.
@@ -110,15 +137,14 @@ class Window:
         if not self.has_newest:
             removed += range(len(runs.numbers))[-_UNCERTAIN_RUNS:]
         runs = runs.without(removed)
-        if len(runs.numbers) == len(firsts) or not runs.numbers:
-            return runs, []
-        pairs = enumerate(zip(runs.lasts, runs.firsts[1:], strict=False), 1)
-        blips_by_next_run = {run: (last, first) for run, (last, first) in pairs if first > last + 1}
+        distances = map(sub, runs.firsts[1:], runs.lasts)
+        runs_after_blips = list(compress(count(1), map(gt, distances, repeat(1))))
+        blips = [(runs.lasts[run - 1], runs.firsts[run]) for run in runs_after_blips]
         # A spike can interrupt a run.
-        continuations = [run for run in blips_by_next_run if runs.numbers[run] == runs.numbers[run - 1]]
+        continuations = [run for run in runs_after_blips if runs.numbers[run] == runs.numbers[run - 1]]
         for run in reversed(continuations):
             runs.lasts[run - 1] = runs.lasts[run]
-        return runs.without(continuations), list(blips_by_next_run.values())
+        return runs.without(continuations), blips
 
     def _find_blips(self, runs: Runs, is_blip: Callable[[float, float, float], bool]) -> Iterator[int]:
         """Yield the brief runs that end with a deep fall, and for whose number and its neighbors `is_blip` holds."""
@@ -133,67 +159,79 @@ class Window:
                 yield fall - 1
 
 
+# Checks whether a window needs more readings on one side.
+Lacks: TypeAlias = Callable[[Window], bool]
+
+
 class MarginReader:
-    """The source of the margins of one series.
+    """The source of the margins of one series. They grow until they lack nothing, or reach the ends of the series."""
 
-    A margin has at least `counted_readings` readings of a long run that is not zero. So a count of readings up to that
-    limit is the same as in the series.
-    """
-
-    def __init__(self, reader: NumberReader, series_id: int, counted_readings: int) -> None:
+    def __init__(self, reader: NumberReader, series_id: int) -> None:
         self._reader = reader
         self._series_id = series_id
-        self._counted_readings = counted_readings
         # The first and last times of long runs, which each batch of a long range would otherwise search again.
         self._long_runs: deque[tuple[int, int]] = deque(maxlen=_REMEMBERED_RUNS)
 
-    def widen(
-        self, window: Window, lacks_earlier: Callable[[Window], bool], lacks_later: Callable[[Window], bool]
-    ) -> Window:
-        """Return a window with margins, which double until they lack nothing or reach the ends of the series."""
-        reading_count = min(max(len(window.times), _MIN_MARGIN_READINGS), _MAX_FIRST_MARGIN_READINGS)
-        while True:
+    def add_readings(self, window: Window, lacks_earlier: Lacks, lacks_later: Lacks, exact_count: int) -> Window:
+        """Return a window with margins, in which a count of readings other than zero is exact up to `exact_count`."""
+        # Most margins end after a week, or at the limit of their readings.
+        weekly_count = WEEK_US * (len(window.times) - 1) // (window.times[-1] - window.times[0])
+        reading_count = min(weekly_count + _MIN_MARGIN_READINGS, _MAX_FIRST_MARGIN_READINGS)
+        adds_earlier, adds_later = not window.has_oldest, not window.has_newest
+        while adds_earlier or adds_later:
+            if adds_earlier:
+                window = self._add_earlier(window, reading_count, skips=_is_long_run(window.numbers, exact_count))
+            if adds_later:
+                edge = window.numbers[: -1 - exact_count : -1]
+                window = self._add_later(window, reading_count, skips=_is_long_run(edge, exact_count))
+            # A margin on one side can reveal a need on the other.
             adds_earlier = not window.has_oldest and lacks_earlier(window)
             adds_later = not window.has_newest and lacks_later(window)
-            if not adds_earlier and not adds_later:
-                return window
-            if adds_earlier:
-                window = self._add_earlier(window, reading_count)
-            if adds_later:
-                window = self._add_later(window, reading_count)
-            reading_count = min(2 * reading_count, max(len(window.times) // 4, _MAX_FIRST_MARGIN_READINGS))
+            reading_count = max(reading_count, len(window.times) // 4)
+        return window
 
-    def _add_earlier(self, window: Window, reading_count: int) -> Window:
-        times, numbers = window.times, window.numbers
-        if self._is_long_run(numbers[: self._counted_readings], numbers[:_MIN_MARGIN_READINGS]):
-            first_us, _ = self._find_run((times[0], numbers[0]))
-            if first_us < times[0]:
-                times, numbers = [first_us, *times], [numbers[0], *numbers]
-        readings = self._reader.list_last(self._series_id, times[0], reading_count)
-        return Window(
-            [time_us for time_us, _ in readings] + times,
-            [number for _, number in readings] + numbers,
-            has_oldest=len(readings) < reading_count,
-            has_newest=window.has_newest,
-        )
+    def add_runs(self, window: Window, lacks_earlier: Lacks, lacks_later: Lacks) -> Window:
+        """Return a window with margins, in which any run may have only its first and last reading."""
+        is_sparse = len(window.numbers) >= _MIN_READINGS_PER_SPARSE_RUN * len(window.runs.numbers)
+        if is_sparse:
+            window = window.without_repetitions()
+        reading_count = _CHANGES_PER_MARGIN
+        while not window.has_oldest and lacks_earlier(window):
+            if is_sparse and (changes := self._list_changes(window, 0, -_CHANGES_MARGIN_US)):
+                window = window.with_earlier(changes[::-1])
+            else:
+                window = self._add_earlier(window, reading_count, skips=_is_long_run(window.numbers, 2))
+                reading_count *= 2
+        reading_count = _CHANGES_PER_MARGIN
+        while not window.has_newest and lacks_later(window):
+            if is_sparse and (changes := self._list_changes(window, -1, _CHANGES_MARGIN_US)):
+                window = window.with_later(changes)
+            else:
+                window = self._add_later(window, reading_count, skips=_is_long_run(window.numbers[-2:], 2))
+                reading_count *= 2
+        return window
 
-    def _add_later(self, window: Window, reading_count: int) -> Window:
-        times, numbers = window.times, window.numbers
-        if self._is_long_run(numbers[-self._counted_readings :], numbers[-_MIN_MARGIN_READINGS:]):
-            _, last_us = self._find_run((times[-1], numbers[-1]))
-            if last_us > times[-1]:
-                times, numbers = [*times, last_us], [*numbers, numbers[-1]]
-        readings = self._reader.list_first(self._series_id, times[-1] + 1, MAX_TIME_US, reading_count)
-        return Window(
-            times + [time_us for time_us, _ in readings],
-            numbers + [number for _, number in readings],
-            has_oldest=window.has_oldest,
-            has_newest=len(readings) < reading_count,
-        )
+    def _list_changes(self, window: Window, edge: int, distance_us: int) -> list[Reading]:
+        reading = (window.times[edge], window.numbers[edge])
+        return self._reader.list_changes(self._series_id, reading, reading[0] + distance_us, _CHANGES_PER_MARGIN)
 
-    def _is_long_run(self, edge: list[float], outer_edge: list[float]) -> bool:
-        """Check whether the numbers at an edge of a window allow omitting the rest of their run."""
-        return outer_edge.count(0) == _MIN_MARGIN_READINGS or edge.count(edge[0]) == self._counted_readings
+    def _add_earlier(self, window: Window, reading_count: int, *, skips: bool) -> Window:
+        """Add readings before a window. With `skips`, those start with the first reading of the window's first run."""
+        end_us = window.times[0]
+        if skips:
+            first_us, _ = self._find_run((end_us, window.numbers[0]))
+            end_us = min(first_us + 1, end_us)
+        readings = self._reader.list_last(self._series_id, end_us, reading_count)
+        return window.with_earlier(readings, has_oldest=len(readings) < reading_count)
+
+    def _add_later(self, window: Window, reading_count: int, *, skips: bool) -> Window:
+        """Add readings after a window. With `skips`, those start with the last reading of the window's last run."""
+        start_us = window.times[-1] + 1
+        if skips:
+            _, last_us = self._find_run((window.times[-1], window.numbers[-1]))
+            start_us = max(last_us, start_us)
+        readings = self._reader.list_first(self._series_id, start_us, MAX_TIME_US, reading_count)
+        return window.with_later(readings, has_newest=len(readings) < reading_count)
 
     def _find_run(self, reading: Reading) -> tuple[int, int]:
         """Return the times of the first and the last reading of the run that has a reading."""
@@ -207,3 +245,9 @@ class MarginReader:
         [(last_us, _)] = reader.list_last(series_id, later[0] if later else MAX_TIME_US, 1)
         self._long_runs.append((first_us, last_us))
         return first_us, last_us
+
+
+def _is_long_run(numbers: list[float], exact_count: int) -> bool:
+    """Check whether numbers start with a run whose further readings need not be counted."""
+    length = exact_count if numbers[0] else min(exact_count, _MIN_MARGIN_READINGS)
+    return numbers[:length].count(numbers[0]) == length

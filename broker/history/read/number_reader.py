@@ -30,6 +30,26 @@ SELECT 1 FROM (
     ORDER BY time DESC LIMIT :count
 ) WHERE reading > :number LIMIT 1
 """  # noqa: S608 - only constants are inserted
+# From a reading, these hop to the nearest one with another number, until they have passed the time `until`. Each row
+# has the time and the number of that reading, and the time of its neighbor on the near side of the change.
+_HOPS_SQL = f"""
+WITH RECURSIVE hops (at, reading) AS (
+    VALUES (:start, :number)
+    UNION ALL
+    SELECT time, {_NUMBER_SQL} FROM hops CROSS JOIN merged_points
+    WHERE :until {{beyond}} at AND series = :series AND time = (
+        SELECT time FROM merged_points WHERE series = :series AND time {{beyond}} at AND {_NUMBER_SQL} != reading
+        ORDER BY time {{outward}} LIMIT 1
+    )
+    LIMIT :count + 1
+)
+SELECT at, reading, (
+    SELECT time FROM merged_points WHERE series = :series AND at {{beyond}} time AND {_NUMBER_SQL} NOT NULL
+    ORDER BY time {{inward}} LIMIT 1
+) FROM hops WHERE at != :start ORDER BY at {{outward}}
+"""  # noqa: S608 - only constants are inserted
+_LATER_HOPS_SQL = _HOPS_SQL.format(beyond=">", outward="ASC", inward="DESC")
+_EARLIER_HOPS_SQL = _HOPS_SQL.format(beyond="<", outward="DESC", inward="ASC")
 _QUOTED_SQL = f"SELECT 1 {IN_RANGE_SQL} AND text < '{QUOTED_NUMBERS_END}' AND parse_quoted_number(text) NOT NULL"
 
 
@@ -96,6 +116,25 @@ class NumberReader:
         time_us, number = reading
         changes = self._execute(f"{_CHANGES_SQL} LIMIT 1", (series_id, time_us + 1, end_us, number)).fetchall()
         return changes[0] if changes else _find_change(self._points.list_unmerged(series_id, time_us, end_us), number)
+
+    def list_changes(self, series_id: int, reading: Reading, until_us: int, count: int) -> list[Reading]:
+        """Return the readings on both sides of each change, from `reading` toward an earlier or a later time.
+
+        The nearest come first. They end after `count` changes, with the first change that reaches `until_us`, or before
+        the unmerged points.
+        """
+        time_us, number = reading
+        if self._points.list_unmerged(series_id, MIN_TIME_US, time_us + 1):
+            return []
+        sql = _LATER_HOPS_SQL if until_us > time_us else _EARLIER_HOPS_SQL
+        arguments = {"series": series_id, "start": time_us, "number": number, "until": until_us, "count": count}
+        readings = []
+        for next_us, next_number, neighbor_us in self._execute(sql, arguments).fetchall():
+            if neighbor_us != time_us:
+                readings.append((neighbor_us, number))
+            time_us, number = next_us, next_number
+            readings.append((time_us, number))
+        return readings
 
     def has_quoted_number(self, series_id: int, start_us: int, end_us: int) -> bool:
         """Check whether a range has a string that counts as a number."""
