@@ -21,7 +21,8 @@ EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 MACHINES = """PREFIX m: <https://plant.example/ns/machines#> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
 PREFIX owl: <http://www.w3.org/2002/07/owl#> INSERT DATA {
   m:press a m:HydraulicPress ; m:oilTemperature 61.5 . m:saw a m:BandSaw ; m:oilTemperature 40 .
-  m:Lathe a owl:Class ; rdfs:label "Turning machine" . }"""
+  m:Lathe a owl:Class ; rdfs:label "Turning machine"@en, "Drehbank"@de, "Zvarvo"@eo .
+  GRAPH m:stock { m:n17 a m:Part ; rdfs:label "Saw blade, coarse"@en, "Sägeblatt"@de ; m:shelf 4 } }"""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -61,12 +62,38 @@ def test_dataset_terms_are_completed_by_name_or_label(page):
     accept_completion(page, "turning", "machines:Lathe")
 
 
+def completions(page):
+    """Locate the names in the list of completions."""
+    return page.locator(f"{PANEL} .cm-completionLabel")
+
+
+@pytest.mark.parametrize("start", ["?part a m:Part ; ", "?part a m:Part . OPTIONAL { ?part ", "m:n17 "])
+def test_properties_of_the_subject_come_first(page, start):
+    set_editor_text(page, PANEL, f"PREFIX m: <https://plant.example/ns/machines#> SELECT * {{ {start}")
+    page.keyboard.press("Control+Space")
+    expect(completions(page).nth(2)).to_be_visible()
+    assert set(completions(page).all_text_contents()[:3]) == {"rdf:type", "rdfs:label", "m:shelf"}
+
+
+@pytest.mark.parametrize(
+    ("prologue", "typed", "label", "inserted"),
+    [
+        ("", "coarse_saw", "Saw blade, coarse", "<https://plant.example/ns/machines#n17>"),
+        ("PREFIX m: <https://plant.example/ns/machines#> ", "m:säge", "Sägeblatt", "m:n17"),
+    ],
+)
+def test_resource_is_completed_by_a_label_in_any_language(page, prologue, typed, label, inserted):
+    set_editor_text(page, PANEL, f"{prologue}SELECT * {{ ?s ?p ")
+    accept_completion(page, typed, label)
+    assert editor_lines(page) == [f"{prologue}SELECT * {{ ?s ?p {inserted}"]
+
+
 def test_common_prefixes_are_declared_automatically(page):
     set_editor_text(page, PANEL, "")
     page.keyboard.type("ASK { ?s a sosa:", delay=5)
     expect(page.locator(f"{PANEL} .cm-line").first).to_have_text("PREFIX sosa: <http://www.w3.org/ns/sosa/>")
     page.keyboard.press("Escape")
-    run_query(page, "SELECT ?l { ?s rdfs:label ?l }")
+    run_query(page, "SELECT ?l { ?s rdfs:label ?l FILTER(LANG(?l) = 'en') }")
     expect(result_cells(page)).to_have_text(["Turning machine"])
     expect(row_count(page)).to_contain_text("1 row")
     select_tab(page, "Update")

@@ -10,6 +10,7 @@ from importlib.resources import files
 from itertools import pairwise
 
 import pytest
+from browser.actions import post_update
 from support.dashboard_files import CASES, generate_files
 from support.examples import examples
 
@@ -302,3 +303,48 @@ def test_js_and_python_find_the_same_problems_in_a_dashboard_file(call):
 )
 def test_dashboard_format_allows_the_choices_that_the_page_offers(call, kind, key, module, expression):
     assert call(module, expression) == SCHEMA["objects"][kind][key]["values"]
+
+
+def test_completion_knows_what_follows_and_the_classes_of_the_subject(call):
+    # text with the cursor at "§": the expected kind, and the local names of the subject's classes
+    cases = {
+        "SELECT § {}": (None, ""),
+        "SELECT * { § }": ("resource", ""),
+        "SELECT * { ?s a § }": ("class", ""),
+        "SELECT * { ?s a :A, § }": ("class", "A"),
+        "SELECT * { ?s a :A, :B ; :p 'x'@en-GB, -1 ; § }": ("property", "AB"),
+        "SELECT * { ?s § ?o . ?o a :B . $s rdf:type <urn:x:A> }": ("property", "A"),
+        "SELECT * { ?s a :A FILTER NOT EXISTS { ?t a :B } FILTER isIRI(?s) GRAPH ?g { ?s § } }": ("property", "A"),
+        "SELECT * { ?s a :A ; :p [ a :B ; § ] }": ("property", "B"),
+        "SELECT * { ?s a :A ; :p [ a :B ] ; § }": ("property", "A"),
+        "SELECT * { ?s :p/§ }": ("property", ""),
+        "SELECT * { ?s (:p|^:q)+ § }": ("resource", ""),
+        "SELECT * { ?s :p 'x'^^§ }": (None, ""),
+        "SELECT * { VALUES (?s ?t) { (:a §) } }": ("resource", ""),
+        "SELECT * { VALUES ?s { :a } { ?s § } }": ("property", ""),
+        "SELECT * { FILTER(?s = §) }": ("resource", ""),
+        "SELECT * { { SELECT (1 AS ?n) ?s § {} } }": (None, ""),
+        "INSERT DATA { :s :p :o } ; DELETE WHERE { ?s § }": ("property", ""),
+    }
+    describe = """arguments[0].map(text => {
+        const from = text.indexOf("§");
+        return it.describePosition(text, { from, to: from + 1 }, new Map([["", "urn:x:"]]));
+    })"""
+    positions = call("editor/pattern_position", describe, list(cases))
+    assert {
+        text: (position["expectedKind"], "".join(iri.removeprefix("urn:x:") for iri in position["classIris"]))
+        for text, position in zip(cases, positions, strict=True)
+    } == cases
+
+
+def test_completion_searches_labels_only_where_a_resource_can_stand(call, broker):
+    post_update(broker, "INSERT DATA { <urn:n1> rdfs:label 'True optional filter' }")
+    complete = """Promise.all(arguments[0].map(async ([before, word, after]) => {
+        const text = before + word + after;
+        const range = { from: before.length, to: before.length + word.length, text: word };
+        const context = { state: { doc: text }, matchBefore: () => range, addEventListener: () => {} };
+        return (await it.completeResources(context))?.options.map(({ detail }) => detail) ?? [];
+    }))"""
+    places = [("{ ?s ?p ", "filter_true", "}"), ("{ ?s ?p 'a ", "ilter", "' }"), ("{ ?s ?p # ", "ilter", "\n}")]
+    places += [("{ ?s ", "ilter", "}"), ("{ ", "option", "}"), ("{ ?s ?p ", "true", "}"), ("{ ?s ?p ", "ex:ilter", "}")]
+    assert call("editor/completion", complete, places) == [["<urn:n1>"], [], [], [], [], [], []]

@@ -96,25 +96,38 @@ async function* findMatches(text, signal) {
   yield vocabularyIris;
 }
 
+/** Build the query for the resources with a label that contains each word of a text, as ?resource and ?label. */
+export const buildLabelQuery = (text, condition = "true") =>
+  buildRankedQuery(
+    `${LABEL_PATTERN} FILTER((!BOUND(?graph) || ?graph != <${DASHBOARDS_GRAPH}>) && ${condition})`,
+    text,
+  );
+
+/** Build the query for the matches of a pattern whose ?label contains each word of a text, the shortest first. */
+function buildRankedQuery(pattern, text) {
+  const containsWords = text
+    .toLowerCase()
+    .split(/\s+/)
+    .map(word => `CONTAINS(LCASE(STR(?label)), ${JSON.stringify(word)})`)
+    .join(" && ");
+  return `SELECT ?resource ?label {
+    { SELECT DISTINCT ?resource ?label { ${pattern} FILTER(isIRI(?resource) && ${containsWords}) } LIMIT ${MAX_CANDIDATES} }
+  } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${4 * MAX_RESULTS}`;
+}
+
 /** Build the queries for a whole IRI or prefixed name, for labels, and for local names, which is the slowest. */
 function buildSearchQueries(text) {
-  const containsWords = variable =>
-    text
-      .toLowerCase()
-      .split(/\s+/)
-      .map(word => `CONTAINS(LCASE(STR(${variable})), ${JSON.stringify(word)})`)
-      .join(" && ");
-  const rank = pattern => `SELECT ?resource {
-    { SELECT DISTINCT ?resource ?label { ${pattern} FILTER(isIRI(?resource) && ${containsWords("?label")}) } LIMIT ${MAX_CANDIDATES} }
-  } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${4 * MAX_RESULTS}`;
   const iri = text.replace(/^([\w.-]+):/, (scheme, prefix) => knownPrefixes().get(prefix) ?? scheme);
   return [
     isValidIri(iri) &&
       URL.canParse(iri) &&
       `SELECT (<${iri}> AS ?resource) { ${inAnyGraph(`{ <${iri}> ?p ?o } UNION { ?s ?p <${iri}> }`)} } LIMIT 1`,
-    rank(`${LABEL_PATTERN} FILTER(!BOUND(?graph) || ?graph != <${DASHBOARDS_GRAPH}>)`),
-    rank(`{ SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
-      BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`),
+    buildLabelQuery(text),
+    buildRankedQuery(
+      `{ SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
+      BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`,
+      text,
+    ),
   ].filter(Boolean);
 }
 

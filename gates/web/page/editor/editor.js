@@ -4,7 +4,7 @@
 // therefore lives in a shadow root, where it can use constructed style sheets.
 
 import { refreshPrefixes } from "../api/prefixes.js";
-import { completeSparql } from "./completion.js";
+import { completeResources, completeSparql } from "./completion.js";
 import { el } from "../ui/dom.js";
 import { findUndeclaredPrefixes, prefixDeclarations } from "../rdf/query_builder.js";
 import {
@@ -136,7 +136,11 @@ export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
         StreamLanguage.define(sparql),
         syntaxHighlighting(HIGHLIGHT_STYLE),
         THEME,
-        autocompletion({ override: [completeSparql], icons: false, maxRenderedOptions: MAX_RENDERED_COMPLETIONS }),
+        autocompletion({
+          override: [completeSparql, completeResources],
+          icons: false,
+          maxRenderedOptions: MAX_RENDERED_COMPLETIONS,
+        }),
         EditorView.contentAttributes.of({ "aria-label": label, spellcheck: "false", tabindex: "0" }),
         EditorView.updateListener.of(update => {
           if (update.docChanged) onEdit();
