@@ -14,7 +14,7 @@ from support.pages import open_page, until_handled
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
-OWN_VALUE = "hq:s hq:value VALUE ; brick:hasUnit unit:DEG_C"
+OWN_VALUE = "hq:s a brick:Temperature_Sensor ; hq:value VALUE ; brick:hasUnit unit:DEG_C"
 OBSERVATION = """[] sosa:madeBySensor hq:s ; sosa:resultTime "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ;
     sosa:hasResult [ qudt:numericValue VALUE ; qudt:unit unit:DEG_C ]"""
 # name: how the sensor belongs to the room, and one of its readings
@@ -71,7 +71,7 @@ def test_heading_says_if_a_card_is_a_setpoint(page, empty_broker, kind, heading)
 
 
 def test_card_keeps_its_decimal_places_and_never_rounds(page, empty_broker):
-    insert(empty_broker, "hq:s brick:isPointOf hq:room ; hq:value 19.9")
+    insert(empty_broker, "hq:s a brick:Command ; brick:isPointOf hq:room ; hq:value 19.9")
     open_resource(page, "room")
     expect(sensors(page).locator("strong")).to_have_text("19.9")
     for value, text in (("20.0", "20.0"), ("20.12345", "20.12345"), ("-3", "-3.000"), ('"off"', "off")):
@@ -85,10 +85,10 @@ def test_sensors_of_the_floor_and_of_the_air_handler_are_left_out(page, empty_br
     insert(
         empty_broker,
         """hq:room brick:isPartOf hq:floor, hq:zone . hq:zone a brick:HVAC_Zone .
-        hq:ahu brick:feeds hq:vav ; brick:hasPoint hq:supply . hq:supply hq:value 14 .
-        hq:floor a brick:Floor ; brick:hasPoint hq:power . hq:power hq:value 900 .
+        hq:ahu brick:feeds hq:vav ; brick:hasPoint hq:supply . hq:supply a hq:Sensor ; hq:value 14 .
+        hq:floor a brick:Floor ; brick:hasPoint hq:power . hq:power a hq:Meter ; hq:value 900 .
         hq:vav brick:feeds hq:zone ; brick:hasPoint hq:flow, hq:temperature .
-        hq:flow a brick:Air_Flow_Sensor . hq:temperature hq:value "<b>warm</b>" """,
+        hq:flow a brick:Air_Flow_Sensor . hq:temperature a hq:Sensor ; hq:value "<b>warm</b>" """,
     )
     for name, suffix in (("vav", ""), ("room", "via vav")):
         open_resource(page, name)
@@ -124,7 +124,7 @@ def test_many_sensors_without_a_value_are_counted_until_they_get_one(page, empty
 
 
 def test_number_of_sensors_is_bounded_and_their_subscriptions_end_with_the_page(page, empty_broker):
-    insert(empty_broker, " ".join(f"hq:s{n} brick:isPointOf hq:room ; hq:value {n} ." for n in range(150)))
+    insert(empty_broker, " ".join(f"hq:s{n} a hq:Sensor ; hq:in hq:room ; hq:value {n} ." for n in range(150)))
     open_resource(page, "room")
     expect(sensors(page).locator("strong")).to_have_count(24)
     expect(page.get_by_role("region", name="Sensors")).to_contain_text("Only the first 24")
@@ -153,11 +153,11 @@ def test_sensor_with_a_number_stays_when_its_observations_expire(page, empty_bro
     open_resource(page, "room")
     expect(sensors(page).locator("strong")).to_have_text(["21"])
     post_update(empty_broker, f"{PROLOGUE} DELETE WHERE {{ ?observation sosa:madeBySensor ?s ; ?p ?o }}")
-    insert(empty_broker, "hq:t hq:in hq:room ; hq:value 3")  # The new link starts another search.
+    insert(empty_broker, "hq:t a hq:Sensor ; hq:in hq:room ; hq:value 3")  # The new link starts another search.
     expect(sensors(page).locator("strong")).to_have_text(["3", "7"])
 
 
-def test_station_or_recorded_resource_with_a_number_is_a_sensor(browser, tmp_path):
+def test_resource_with_a_number_is_a_sensor_only_if_a_history_records_it(browser, tmp_path):
     (tmp_path / "broker.toml").write_text(
         f'[history.bikes]\nquery = "SELECT ?s ?n {{ ?s <{HQ}bikes> ?n }}"\nkey = "s"\nvalue = "n"\n', encoding="utf-8"
     )
@@ -168,10 +168,12 @@ def test_station_or_recorded_resource_with_a_number_is_a_sensor(browser, tmp_pat
         insert(
             running,
             """hq:a hq:in hq:area ; hq:bikes 7 . hq:b hq:in hq:area ; a hq:Station ; hq:docks 9 .
-            hq:c hq:in hq:area ; hq:floors 4 . hq:d hq:in hq:area ; a hq:Station ; hq:lat 59.9""",
+            hq:c hq:in hq:area ; hq:value 4""",
         )
         with open_page(browser, running.http) as page:
             open_resource(page, "area")
-            expect(sensors(page)).to_have_text([re.compile("^a7"), re.compile("^b9")])
+            expect(sensors(page)).to_have_text([re.compile("^a7")])
+            open_resource(page, "a")
+            expect(page.locator(".resource-values strong")).to_have_text(["7"])
     finally:
         running.stop()

@@ -355,7 +355,7 @@ def test_dots_show_each_place_and_the_viewer_can_switch_to_values(browser, broke
 
 
 def test_map_of_a_resource_with_many_related_values_fits_the_window(browser, empty_broker):
-    values = "a <urn:Station> ; <urn:co2> 500 ; <urn:pupils> 90"
+    values = "a <urn:Sensor> ; <urn:co2> 500 ; <urn:pupils> 90"
     schools = " ".join(f"<urn:school:{number}> <urn:in> <urn:district> ; {values} ." for number in range(30))
     outline = wkt("POLYGON((0 0, 1 0, 1 1, 0 0))")
     post_update(empty_broker, f"INSERT DATA {{ {schools} <urn:district> <{GEO}asWKT> {outline} }}")

@@ -24,7 +24,13 @@ SHAPES = {
     "saref": (
         "hq:s saref:makesMeasurement [ saref:hasTimestamp TIME ; saref:hasValue VALUE ; saref:isMeasuredIn unit:PPM ]"
     ),
-    "unknown vocabulary": '[] hq:from hq:s ; hq:when [ hq:instant TIME ] ; hq:level VALUE ; hq:unit "ppm"',
+    "sensor in an unknown vocabulary": (
+        'hq:s a hq:Sensor . [] hq:from hq:s ; hq:when [ hq:instant TIME ] ; hq:level VALUE ; hq:unit "ppm"'
+    ),
+    "observation in an unknown vocabulary": '[] a hq:Reading ; hq:of hq:s ; hq:at TIME ; hq:n VALUE ; hq:unit "ppm"',
+    "feature of interest": (
+        "[] sosa:hasFeatureOfInterest hq:s ; sosa:resultTime TIME ; sosa:hasSimpleResult VALUE ; qudt:unit unit:PPM"
+    ),
     "named graphs": f"GRAPH hq:gVALUE {{ {SOSA} ; qudt:unit unit:PPM }}",
 }
 
@@ -69,7 +75,7 @@ def test_room_leads_to_a_live_sensor_whose_subscriptions_end_with_its_page(page,
     expect(page.locator(".linked-sensors li")).to_have_count(3)
     assert_incremental(building)
     links = call("data/resource_queries", "it.fetchLinks(arguments[0], true)", f"{HQ}R101")
-    assert call("data/series_discovery", "it.discoverSeries(arguments[0])", links) == []
+    assert call("data/series_discovery", "it.discoverSeries(arguments[0], true)", links) == []
     page.get_by_role("table", name="References").get_by_role("link", name="CO2 101").click()
     expect(history_summary(page)).to_have_text("12 readings")
     set_reading(building, "co2-101", 1234)
@@ -110,7 +116,7 @@ def test_history_is_found_by_the_shape_of_the_data(page, empty_broker, shape):
     ],
 )
 def test_value_has_only_a_time_that_says_when_it_was_measured(page, empty_broker, name, is_shown):
-    insert_readings(empty_broker, f"hq:s hq:value VALUE ; hq:{name} TIME", [7])
+    insert_readings(empty_broker, f"hq:s a hq:Sensor ; hq:value VALUE ; hq:{name} TIME", [7])
     open_resource(page, "s")
     expect(present_values(page)).to_have_text(["7 2020-05-01 12:00:07" if is_shown else "7"])
 

@@ -138,6 +138,7 @@ class SensorCard {
     const links = await Promise.all([true, false].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
     const allSeries = await discoverSeries(
       links.flat().filter(({ leadsToNodes }) => leadsToNodes),
+      true,
       signal,
     );
     signal.throwIfAborted();

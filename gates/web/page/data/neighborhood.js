@@ -96,15 +96,16 @@ function drawNode(iri, x, y, isCenter) {
     truncate(name, MAX_LABEL_CHARACTERS),
   );
   const box = svg("rect", { x, y: y - ROW_HEIGHT / 2 + 4, width: NODE_WIDTH, height: ROW_HEIGHT - 8, rx: 4 });
-  const children = [svg("title", {}, iri), box, text];
+  const title = svg("title", {}, name); // the tooltip and the accessible name, which are not cut off
+  const children = [title, box, text];
   const node = isCenter
     ? svg("g", { class: "center" }, ...children)
-    : svg("a", { href: resourceHref(iri), "aria-label": name }, ...children);
+    : svg("a", { href: resourceHref(iri) }, ...children);
   requestLabel(
     iri,
     label => {
       text.textContent = truncate(label, MAX_LABEL_CHARACTERS);
-      if (!isCenter) node.setAttribute("aria-label", label);
+      title.textContent = label;
     },
     node,
   );

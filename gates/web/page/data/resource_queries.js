@@ -10,6 +10,7 @@ import { XSD } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
 export const MAX_POINTS = 5000;
+const RDF_VALUE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#value";
 
 /** Fetch the incoming or outgoing links of a resource, the most used first. */
 export async function fetchLinks(iri, isIncoming, signal) {
@@ -45,9 +46,23 @@ export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
 export const buildInferredTriplesQuery = (iri, isIncoming, omittedLinks) =>
   `SELECT * { GRAPH ?graph { ${triplePattern(iri, isIncoming)} } ${filterInferredGraphs("?graph")} ${omitLinks(omittedLinks)} }`;
 
-const omitLinks = links =>
+/**
+ * Build the query for what the nodes at the end of a resource's links contain, as ?link ?node ?property ?value.
+ *
+ * That is the rdf:value of each IRI, and with `hasBlankNodes` all triples of each blank node. The pattern for those has
+ * no constant, so the broker has to consider it for every update.
+ */
+export function buildNestedTriplesQuery(iri, hasBlankNodes, omittedLinks) {
+  const branches = [`{ <${iri}> ?link ?node . ?node <${RDF_VALUE}> ?value BIND(<${RDF_VALUE}> AS ?property) }`];
+  if (hasBlankNodes) branches.push(`{ <${iri}> ?link ?node FILTER(isBlank(?node)) ?node ?property ?value }`);
+  return `SELECT DISTINCT ?link ?node ?property ?value {
+    ${inAnyGraph(branches.join(" UNION "))} ${omitLinks(omittedLinks, "?link")}
+  }`;
+}
+
+const omitLinks = (links, variable = "?property") =>
   links
-    .map(({ property }) => `FILTER(?property != <${property}>)`)
+    .map(({ property }) => `FILTER(${variable} != <${property}>)`)
     .sort()
     .join(" ");
 

@@ -4,20 +4,24 @@
 // former, and a second subscription to the latter says which rows to mark.
 
 import { findInferredSource } from "../rdf/derived_graphs.js";
+import { cachedLabel, languageRank } from "../rdf/labels.js";
 import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { shortName, termText } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { button, el, pluralize, setText } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
+import { NestedTriples } from "./nested_triples.js";
 import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery } from "./resource_queries.js";
 import { ValueEditor, isEditable } from "./value_editor.js";
 
 // A property with more triples gets a link to its own query, so that a room's observations do not bury its sensors.
 const MAX_TRIPLES_PER_PROPERTY = 200;
 const MAX_SHOWN_BLANK_SUBJECTS = 3;
+const ROWS_PER_PAGE = 200;
 
 const tripleKey = row => rowKey(row, ["subject", "property", "value"]);
 const hasBlankSubject = row => row.subject?.type === "bnode";
@@ -42,16 +46,26 @@ export class ResourceTriples {
       this.display.refresh();
     });
     this.blankBar = el("p", { class: "tools omitted-link", hidden: true }, this.blankNote, this.blankButton);
+    this.rowLimit = ROWS_PER_PAGE;
+    this.moreNote = el("span", { class: "spacer" });
+    const moreButton = button("Show more", () => {
+      this.rowLimit += ROWS_PER_PAGE;
+      this.display.refresh();
+    });
+    this.moreBar = el("p", { class: "tools omitted-link more-rows", hidden: true }, this.moreNote, moreButton);
+    this.nested = isIncoming ? null : new NestedTriples(iri, () => this.display.refresh());
     this.results.addEventListener("rows", () => this.handleRows()); // before the display's listener
     this.inferred.addEventListener("rows", () => this.handleInferredRows());
     this.display = new ResultsDisplay(this.results, title, {
       placeholder: this.placeholder,
       filterEntries: entries => this.arrangeEntries(entries),
     });
+    this.display.table.grid.wrapText();
     this.display.table.decorateRow = (row, cells) => {
+      this.nested?.decorate(cells[1], row, this.showsExactTerms);
       this.markRow(row, cells[1]);
       this.results.variables.forEach((name, column) => {
-        cells[column].dataset.prefix = this.prefixesByIri.get(row[name]?.value) ?? "";
+        cells[column].dataset.prefix = this.findPrefix(row[name], name === "property") ?? "";
       });
       this.decorateRow?.(row, cells);
     };
@@ -59,11 +73,12 @@ export class ResourceTriples {
       this.results.bag.sortBy(["property", isIncoming ? "subject" : "value"].map(name => [name, false, true])),
     );
     this.omitted = el("div");
+    this.header = el("div", { class: "tools" }, el("h3", { class: "spacer" }, title));
     this.element = el(
       "section",
-      { class: "resource-triples" },
-      el("h3", {}, title),
-      el("div", { class: "wide" }, this.omitted, this.blankBar, this.display.element),
+      { class: `resource-triples ${this.noun}` },
+      this.header,
+      el("div", { class: "wide" }, this.omitted, this.blankBar, this.display.element, this.moreBar),
     );
   }
 
@@ -74,6 +89,22 @@ export class ResourceTriples {
 
   get hidesBlankNodes() {
     return !this.blankBar.hidden && !this.showsBlankNodes;
+  }
+
+  get showsExactTerms() {
+    return this.display.table.showsExactTerms;
+  }
+
+  setExactTerms(isOn) {
+    this.display.table.showsExactTerms = isOn;
+    this.display.refresh();
+  }
+
+  /** Return the prefix to show before a term: that of an ambiguous name, or of a property without a label. */
+  findPrefix(term, isProperty) {
+    if (term?.type !== "uri" || this.showsExactTerms) return undefined;
+    if (isProperty && cachedLabel(term.value) === null) return this.knownPrefixes.get(splitIri(term.value)[0]);
+    return this.prefixesByIri.get(term.value);
   }
 
   isInferred(row) {
@@ -101,6 +132,7 @@ export class ResourceTriples {
     );
     if (sparql === this.sparql) return;
     this.sparql = sparql;
+    this.largeLinks = largeLinks;
     this.inferred.run(buildInferredTriplesQuery(this.iri, this.isIncoming, largeLinks), { isLive: true });
     this.results.run(sparql, { isLive: true });
     this.omitted.replaceChildren(
@@ -120,16 +152,22 @@ export class ResourceTriples {
     );
   }
 
-  /** Put the inferred rows last, and leave out hidden blank nodes. Entries are in reverse display order. */
+  /** Choose the entries to show, and put the inferred ones last. Entries are in reverse display order. */
   arrangeEntries(entries) {
-    const shown = this.hidesBlankNodes ? entries.filter(({ row }) => !hasBlankSubject(row)) : entries;
-    return shown.toSorted((a, b) => this.isInferred(b.row) - this.isInferred(a.row));
+    let shown = this.hidesBlankNodes ? entries.filter(({ row }) => !hasBlankSubject(row)) : entries;
+    const isSortedByUser = this.results.bag.order.length < 2;
+    if (!isSortedByUser) shown = sortByLanguage(shown);
+    this.moreBar.hidden = shown.length <= this.rowLimit;
+    setText(this.moreNote, `The first ${formatNumber(this.rowLimit)} of ${pluralize(shown.length, "row")}`);
+    return shown.toSorted((a, b) => this.isInferred(b.row) - this.isInferred(a.row)).slice(-this.rowLimit);
   }
 
   handleRows() {
     const rows = this.results.rows();
     this.namedKeys = new Set(rows.filter(({ graph }) => graph).map(tripleKey));
-    this.prefixesByIri = findDistinguishingPrefixes(rows);
+    this.knownPrefixes = prefixesByNamespace();
+    this.prefixesByIri = findDistinguishingPrefixes(rows, this.knownPrefixes);
+    this.nested?.subscribe(rows, this.largeLinks);
     this.updateBlankNodeBar();
   }
 
@@ -172,14 +210,23 @@ export class ResourceTriples {
   destroy() {
     this.results.stop();
     this.inferred.stop();
+    this.nested?.destroy();
     this.display.destroy();
   }
 }
 
+/** Sort the entries of each property by language, with the user's languages last, which is at the top of the table. */
+function sortByLanguage(entries) {
+  const language = ({ row }) => row.value?.["xml:lang"] ?? "";
+  const rank = ({ row }) => languageRank(row.value ?? {});
+  return [...Map.groupBy(entries, ({ row }) => row.property.value).values()].flatMap(group =>
+    group.sort((a, b) => rank(b) - rank(a) || language(b).localeCompare(language(a))),
+  );
+}
+
 /** Return the known prefixes of IRIs that share their local name, as brick:Space and rec:Space do after inference. */
-function findDistinguishingPrefixes(rows) {
+function findDistinguishingPrefixes(rows, prefixes) {
   const terms = rows.flatMap(row => Object.values(row)).filter(term => term?.type === "uri");
-  const prefixes = prefixesByNamespace();
   return new Map(
     [...Map.groupBy(new Set(terms.map(({ value }) => value)), iri => splitIri(iri)[1]).values()]
       .filter(iris => iris.length > 1)

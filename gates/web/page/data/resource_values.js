@@ -1,4 +1,4 @@
-// The present values of a resource: its own numbers, and the latest reading of each of its series.
+// The present values of a sensor: its own numbers, and the latest reading of each of its series.
 
 import { patchChildren } from "../charts/patch.js";
 import { queryParameters } from "../query/query_route.js";

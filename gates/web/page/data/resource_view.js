@@ -1,4 +1,5 @@
-// The page of one resource: its present values, place, histories, properties, references and a diagram. All update live.
+// The page of one resource: its properties, references, place and a diagram, and for a sensor also its present values
+// and histories. All update live.
 //
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
 // resource again when its links change, for example because the first observation has arrived.
@@ -13,7 +14,7 @@ import { throttle } from "../ui/batching.js";
 import { copyButton } from "../ui/clipboard.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
-import { icon, labeledButton } from "../ui/icons.js";
+import { icon, iconButton, labeledButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors } from "./linked_sensors.js";
@@ -25,13 +26,16 @@ import { fetchLinks } from "./resource_queries.js";
 import { classBadge } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
 import { ResourceValues, findOwnUnit } from "./resource_values.js";
-import { MAX_SERIES, describeSeries, discoverSeries, isUnitRow } from "./series_discovery.js";
+import { fetchHasSensorClass, isSensorClass } from "./sensor_discovery.js";
+import { MAX_SERIES, describeSeries, discoverSeries } from "./series_discovery.js";
 
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
 const NO_HISTORY =
-  "No history is stored for this resource. To record its values, add a [history.NAME] to the broker’s settings. " +
+  "No history is stored for this sensor. To record its values, add a [history.NAME] to the broker’s settings. " +
   "A chart also appears when it has several observations, each with a time and a number.";
+
+let showsExactTerms = false; // stays as it is from one resource to the next
 
 const listValues = rows => [...new Set(rows.map(({ value }) => value.value))];
 
@@ -68,6 +72,9 @@ export class ResourceView {
     });
     this.properties = new ResourceTriples(iri, "Properties", false);
     this.references = new ResourceTriples(iri, "References", true);
+    this.exactTermsButton = iconButton("Code", "Show IRIs and datatypes", () => this.setExactTerms(!showsExactTerms));
+    this.properties.header.append(this.exactTermsButton);
+    this.setExactTerms(showsExactTerms);
     this.values = new ResourceValues(iri, () => this.heading.textContent, this.properties);
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
@@ -98,7 +105,8 @@ export class ResourceView {
       this.observationsButton,
       this.history.element,
       this.note,
-      el("div", { class: "data-columns" }, this.properties.element, this.references.element),
+      this.properties.element,
+      this.references.element,
       this.diagram.element,
     );
     this.validation.subscribe(iri);
@@ -139,6 +147,12 @@ export class ResourceView {
     );
   }
 
+  setExactTerms(isOn) {
+    showsExactTerms = isOn;
+    this.exactTermsButton.setAttribute("aria-pressed", String(isOn));
+    for (const triples of [this.properties, this.references]) triples.setExactTerms(isOn);
+  }
+
   requestInspection() {
     if (this.isInspectionBlocked) this.needsInspection = true;
     else this.inspect();
@@ -160,6 +174,7 @@ export class ResourceView {
       this.references.show(incoming);
       this.series = await discoverSeries(
         [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes),
+        await fetchHasSensorClass(this.iri, signal),
         signal,
       );
       for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
@@ -196,7 +211,8 @@ export class ResourceView {
     if (assertedClasses.join() !== this.shownClasses) this.classes.replaceChildren(...assertedClasses.map(classBadge));
     this.shownClasses = assertedClasses.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
-    this.values.show(rows, allSeries);
+    const isSensor = classes.some(isSensorClass) || allSeries.length > 0 || this.recordedHistories.seriesCount > 0;
+    this.values.show(isSensor ? rows : [], allSeries);
     this.place.show(rows);
     this.offerObservations(allSeries.filter(({ count }) => count > 1));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
@@ -206,11 +222,6 @@ export class ResourceView {
       rows.filter(row => !inferredTypeRows.has(row)),
       this.references.results.rows(),
     );
-    const isSensor =
-      allSeries.length > 0 ||
-      rows.some(isUnitRow) ||
-      classes.some(iri => /sensor$/i.test(iri)) ||
-      this.values.ownValues.some(({ isMain, time }) => isMain || time);
     setText(this.note, this.describeHistory(isSensor));
     this.note.hidden = !this.note.textContent;
   }

@@ -1,12 +1,12 @@
 // Discovery of the sensors that belong to a resource, such as a room or a device.
 //
 // Candidates are the resource's neighbors, and the points of its *holders*: the zones that it is part of, the equipment
-// that feeds it or those zones, and the devices and observable properties that it has. A candidate is a sensor if it has
-// a value or readings, or if its class says so. Readings expire, so a candidate with other numbers is a sensor too if
-// it is a station or a logger, if a history records it, or if it was a sensor before. Every query starts from known
-// resources, and has a limit.
+// that feeds it or those zones, and the devices and observable properties that it has. A candidate is a sensor if its
+// class says so, if it has observations, or if a history records it. A value alone says nothing, because catalogs and
+// thesauri have values too. Observations expire, so a sensor stays one while the page is open. Every query starts from
+// known resources, and has a limit.
 
-import { selectRows } from "../api/broker.js";
+import { selectRows, sendQuery } from "../api/broker.js";
 import { fetchHistories } from "../api/histories.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
@@ -15,8 +15,8 @@ import { inAnyGraph } from "./dataset_statistics.js";
 const VALUE_PROPERTY = /(value|reading)$/i;
 const LIMIT_PROPERTY = /(min|max|minimum|maximum|default|limit|threshold|nominal)_?(value|reading)$/i;
 const READING_LINK = /(observation|measurement|result|madeBy(Sensor)?)$/i;
-const SENSOR_CLASS = /(sensor|setpoint|[^a]meter|Brick#Point)$/i; // but not Parameter
-const STATION_CLASS = /(station|logger|probe)$/i;
+// A meter is a sensor, but a parameter or a perimeter is not. Brick's commands, statuses and alarms are its other points.
+const SENSOR_CLASS = /(sensor|setpoint|[^ai]meter|(alt|mult|calor|dos)imeter|Brick#(Point|.*(Command|Status|Alarm)))$/i;
 const MAX_CANDIDATES = 200;
 const MAX_HISTORY_REQUESTS = 25; // one more than the page shows
 const MAX_LINKS = 10;
@@ -42,6 +42,15 @@ const TO_POINT = /^(hasPoint|\^isPointOf)$/;
 
 /** Return whether a property gives a sensor's present value. */
 export const isValueProperty = iri => VALUE_PROPERTY.test(iri) && !LIMIT_PROPERTY.test(iri);
+
+/** Return whether a class says that its instances are sensors. */
+export const isSensorClass = iri => SENSOR_CLASS.test(iri);
+
+/** Ask the broker whether a resource has such a class. */
+export async function fetchHasSensorClass(iri, signal) {
+  const { results } = await sendQuery(`ASK { FILTER(${hasClass(`<${iri}>`, SENSOR_CLASS)}) }`, {}, signal);
+  return results.boolean;
+}
 
 const nameLink = ({ property, isIncoming }) => (isIncoming ? "^" : "") + property.replace(/^.*[#/:]/, "");
 const writePath = ({ property, isIncoming }) => `${isIncoming ? "^" : ""}<${property}>`;
@@ -104,9 +113,8 @@ async function selectSensors(iris, knownIris, signal) {
       BIND(${exists(valuePattern)} AS ?hasValue)
       BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
       BIND(${exists(numberPattern)} AS ?hasNumber)
-      BIND(?hasValue || ?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)}
-        || (?hasNumber && ${hasClass("?sensor", STATION_CLASS)}) AS ?isCertain)
-      FILTER(?isCertain || ?hasNumber)
+      BIND(?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)} AS ?isCertain)
+      FILTER(?isCertain || ?hasValue || ?hasNumber)
       FILTER(!${hasClass("?sensor", /(observation|measurement)$/)})
     } ORDER BY DESC(?hasValue || ?hasReadings) DESC(?hasNumber) ?sensor`,
     signal,

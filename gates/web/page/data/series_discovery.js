@@ -1,4 +1,4 @@
-// Discovery of a resource's time series from the shape of the data, in any vocabulary.
+// Discovery of a resource's time series from the shape of its readings.
 //
 // A reading is a node that is linked to the resource in either direction, and has a time and a number. One of them may
 // be a step further away, as with sosa:hasResult. For each link, a sample of the nodes shows which property paths lead
@@ -7,8 +7,9 @@
 //
 //   { key, link, nameIri, timePath, valuePath, dimensions: [{ path, term, isUnit }], unit, hasDates, count, spanMs }
 //
-// Names settle only what the shape cannot. The sensors of a room also have a time and a number each, but they are not
-// the room's history. They are recognized by their labels or classes.
+// The shape alone does not make a node a reading, because an invoice or a file also has a time and a number. Its class,
+// its link or its properties must say that it is an observation. Only a sensor's readings can be in any vocabulary. The
+// devices that a sensor is linked to are then recognized by their labels or classes.
 
 import { selectRows } from "../api/broker.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
@@ -22,7 +23,8 @@ export const MAX_SERIES = 12;
 const MAX_LINKS = 30;
 const SAMPLE_NODES = 50;
 const MAX_SAMPLE_ROWS = 2000;
-const READING_NAME = /(observation|measurement|reading|value|result|madeBySensor)$/i;
+const OBSERVATION_NAME = /(observation|measurement|reading|madeBySensor|lastKnownValue)s?$/i;
+const OBSERVATION_PROPERTY = /(\/sosa\/(resultTime|phenomenonTime|has(Simple)?Result)|saref.*\/hasTimestamp)$/;
 const DEVICE_CLASS = /(sensor|device|meter|setpoint|station|equipment)$|brickschema\.org/i;
 const LABEL_PROPERTY = /[#/](label|prefLabel|name|title)$/;
 const DIMENSION_PROPERTY = /(property|parameter|metric|quantity|kind|sensor|madeBy|featureOfInterest)$/i;
@@ -39,11 +41,11 @@ export const isNumberRow = ({ property, value }) =>
 export const isTimeRow = ({ property, value }) =>
   termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value.split(/[#/]/).at(-1));
 
-/** Fetch the series behind the links of a resource, in a stable order. */
-export async function discoverSeries(links, signal) {
+/** Fetch the series behind the links of a resource, in a stable order. `isSensor` says that the resource is a sensor. */
+export async function discoverSeries(links, isSensor, signal) {
   const seriesByKey = new Map();
   for (const link of links.filter(({ property }) => property !== RDF_TYPE).slice(0, MAX_LINKS)) {
-    for (const shape of await fetchShapes(link, signal)) {
+    for (const shape of await fetchShapes(link, isSensor, signal)) {
       for (const series of await fetchSeries(link, shape, signal)) {
         // Two links can lead to the same readings, as sosa:madeBySensor and sosa:madeObservation do.
         if (series.count > (seriesByKey.get(series.key)?.count ?? 0)) seriesByKey.set(series.key, series);
@@ -74,18 +76,22 @@ async function fetchSample(link, step, signal) {
     .map(row => ({ ...row, path: [step, row.property.value].filter(Boolean) }));
 }
 
-/** Fetch a { valuePath, timeRow, dimensionRows } for each number that the readings of a link have. */
-async function fetchShapes(link, signal) {
-  const rows = await fetchSample(link, null, signal);
+/** Return whether a link leads to readings, given the rows of its sample. */
+function leadsToReadings(link, rows, isSensor) {
+  const hasProperty = pattern => rows.some(({ property }) => pattern.test(property.value));
   const classes = rows.filter(({ property }) => property.value === RDF_TYPE).map(({ value }) => value.value);
-  if (
-    ![link.property, ...classes].some(iri => READING_NAME.test(iri)) ||
-    (!link.isIncoming && /sensor$/i.test(link.property))
-  ) {
-    const areDevices =
-      classes.some(iri => DEVICE_CLASS.test(iri)) || rows.some(({ property }) => LABEL_PROPERTY.test(property.value));
-    if (areDevices || !rows.some(row => isTimeRow(row) || isNumberRow(row))) return [];
-  }
+  const leadsToSensor = !link.isIncoming && /sensor$/i.test(link.property);
+  const hasObservationName = [link.property, ...classes].some(iri => OBSERVATION_NAME.test(iri));
+  if (!leadsToSensor && hasObservationName) return true;
+  if (classes.some(iri => DEVICE_CLASS.test(iri))) return false;
+  if (!leadsToSensor && hasProperty(OBSERVATION_PROPERTY)) return true;
+  return isSensor && !hasProperty(LABEL_PROPERTY) && rows.some(row => isTimeRow(row) || isNumberRow(row));
+}
+
+/** Fetch a { valuePath, timeRow, dimensionRows } for each number that the readings of a link have. */
+async function fetchShapes(link, isSensor, signal) {
+  const rows = await fetchSample(link, null, signal);
+  if (!leadsToReadings(link, rows, isSensor)) return [];
   const columns = groupByPath(rows.filter(({ property }) => property.value !== RDF_TYPE));
   const dimensionRows = columns.filter(isDimension).map(([row]) => row);
   const hasOwn = (reading, test) => rows.some(row => row.reading.value === reading.value && test(row));

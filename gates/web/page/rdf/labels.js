@@ -10,7 +10,7 @@ const LIFETIME_MS = 30_000;
 const BATCH_SIZE = 200;
 const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer on screen
 const MAX_LABELS = 20_000; // in the cache, and in the result of a search
-const PREFERRED_LANGUAGES = [...navigator.languages.map(tag => tag.split("-")[0].toLowerCase()), "en", ""];
+const PREFERRED_LANGUAGES = [...[...navigator.languages, "en"].flatMap(expandLanguage), ""];
 const LABEL_PROPERTIES = [
   "http://www.w3.org/2004/02/skos/core#prefLabel",
   "http://www.w3.org/2000/01/rdf-schema#label",
@@ -18,6 +18,7 @@ const LABEL_PROPERTIES = [
   "https://schema.org/name",
   "http://xmlns.com/foaf/0.1/name",
   "http://purl.org/dc/terms/title",
+  "http://purl.org/dc/elements/1.1/title",
 ]
   .map(iri => `<${iri}>`)
   .join(" ");
@@ -132,6 +133,20 @@ export async function findByLabel(text) {
 
 /** Rank a label by the user's language preferences. Lower is better. */
 export function languageRank(label) {
-  const index = PREFERRED_LANGUAGES.indexOf((label["xml:lang"] ?? "").split("-")[0].toLowerCase());
+  const tag = (label["xml:lang"] ?? "").toLowerCase();
+  const variants = `${tag.split("-")[0]}-*`;
+  const index = PREFERRED_LANGUAGES.findIndex(range => range === tag || range === variants);
   return index < 0 ? PREFERRED_LANGUAGES.length : index;
+}
+
+/** List the tags that suit a reader of a language, the best first. For zh-TW, these are zh-tw, zh-hant, zh and zh-*. */
+function expandLanguage(tag) {
+  const [language] = tag.split("-");
+  let script;
+  try {
+    ({ script } = new Intl.Locale(tag).maximize());
+  } catch {
+    /* some systems report a malformed tag, such as en-US@posix */
+  }
+  return [tag, `${language}-${script}`, language, `${language}-*`].map(range => range.toLowerCase());
 }

@@ -46,21 +46,23 @@ export function termText(term) {
   return TIME_WITH_ZONE.test(term.value) ? formatDateTime(timestamp) : term.value.replace("T", " ");
 }
 
-/** Render a resource as a link, and a long literal as a button that opens it. */
-export function renderTerm(term) {
+/** Render a resource as a link, and a literal of more than `maxLength` characters as a button that opens it. */
+export function renderTerm(term, maxLength = MAX_CELL_CHARACTERS) {
   if (!term) return "";
   if (term.type === "uri") return renderResourceLink(term.value);
   const text = termText(term);
-  if (text.length > MAX_CELL_CHARACTERS) return renderLongText(text);
-  return el(termToTimestamp(term) === null ? "span" : "time", { title: serializeTerm(term) }, text);
+  const lang = term["xml:lang"];
+  const language = lang ? { lang, dir: term["its:dir"] ?? "auto" } : {};
+  if (text.length > maxLength) return renderLongText(text, maxLength, language);
+  return el(termToTimestamp(term) === null ? "span" : "time", { title: serializeTerm(term), ...language }, text);
 }
 
 /** Render a term in N-Triples syntax, with full IRIs, datatypes and language tags. */
-export function renderExactTerm(term) {
+export function renderExactTerm(term, maxLength = MAX_CELL_CHARACTERS) {
   if (!term) return "";
   const text = serializeTerm(term);
   if (term.type === "uri") return el("a", { class: "resource", href: resourceHref(term.value) }, text);
-  return text.length > MAX_CELL_CHARACTERS ? renderLongText(text) : text;
+  return text.length > maxLength ? renderLongText(text, maxLength) : text;
 }
 
 /** Render a link to a resource's page. Its text changes to the resource's label when that arrives. */
@@ -87,7 +89,9 @@ export function renderCuttableLink(term) {
   return link;
 }
 
-function renderLongText(text) {
-  const preview = text.length > 2 * MAX_CELL_CHARACTERS ? `${text.slice(0, 2 * MAX_CELL_CHARACTERS)}…` : text;
-  return button(preview, () => showDialog("Full text", el("pre", { tabindex: 0 }, text)), { class: "text" });
+function renderLongText(text, maxLength, attributes = {}) {
+  const previewLength = Math.max(maxLength, 2 * MAX_CELL_CHARACTERS);
+  const preview = text.length > previewLength ? `${text.slice(0, previewLength)}…` : text;
+  const showText = () => showDialog("Full text", el("pre", { tabindex: 0, ...attributes }, text));
+  return button(preview, showText, { class: "text", ...attributes });
 }

@@ -11,6 +11,7 @@ import { StackedRows } from "./stacked_rows.js";
 import { TileColumns } from "./tile_columns.js";
 
 const MAX_ROWS_SORTED_BY_LABEL = 1500; // more rows are sorted by their IRIs
+const MAX_WRAPPED_CHARACTERS = 3000; // a longer text opens in a dialog
 // Short, so that a value that changes every second is not highlighted all the time.
 const FLASH_MS = 800;
 const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warning-soft)", "transparent"] };
@@ -45,6 +46,7 @@ export class ResultsTable {
       onSort: name => this.cycleSortOrder(name),
     });
     this.element = this.grid.element;
+    this.element.classList.add("shows-languages");
     if (rowAction) this.element.classList.add("has-actions");
     this.termsWithLabelRequest = new WeakSet();
     this.scheduleSort = throttle(() => {
@@ -56,6 +58,7 @@ export class ResultsTable {
   /** Lay the table out for a tile with these options. */
   setTileOptions(options) {
     this.tileColumns = new TileColumns(options);
+    this.element.classList.remove("shows-languages");
     if (this.stackedRows) return;
     this.stackedRows = new StackedRows(this.grid, Boolean(this.rowAction));
     // The table itself grows when labels arrive. A change of the layout inside the observer's callback is an error.
@@ -105,7 +108,8 @@ export class ResultsTable {
   renderCell(name, row) {
     const term = row[name];
     if (this.tileColumns) return this.tileColumns.renderCell(name, term);
-    return this.showsExactTerms ? renderExactTerm(term) : renderTerm(term);
+    const render = this.showsExactTerms ? renderExactTerm : renderTerm;
+    return this.grid.wrapsText ? render(term, MAX_WRAPPED_CHARACTERS) : render(term);
   }
 
   renderCells(entry) {

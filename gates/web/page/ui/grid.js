@@ -3,6 +3,9 @@
 // All rows have the same height, so a row's position follows from its index. A row keeps its element while it is
 // visible, so that its focus survives when other rows are added.
 //
+// With `wrapText()`, rows take the height that they need. All of them are then in the document, so the caller must limit
+// their number.
+//
 // The table is a single tab stop. Enter moves the focus to its links, the arrow keys move between cells, and Escape
 // moves back out.
 
@@ -28,6 +31,7 @@ export class Grid {
     this.onSort = onSort;
     this.rowElements = new Map();
     this.rowHeight = ROW_HEIGHT;
+    this.wrapsText = false;
     this.rowCount = this.rowsAbove = this.rowsBelow = 0;
     this.headerRow = el("tr", { "aria-rowindex": 1 });
     this.topSpacer = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
@@ -94,6 +98,12 @@ export class Grid {
     this.refresh();
   }
 
+  /** Fit the table to its box, and wrap long texts instead of cutting them off. */
+  wrapText() {
+    this.wrapsText = true;
+    this.element.classList.add("wrapped");
+  }
+
   scheduleRefresh() {
     this.refreshFrame ??= requestAnimationFrame(() => {
       this.refreshFrame = undefined;
@@ -104,14 +114,7 @@ export class Grid {
   /** Render the rows that are visible at the current scroll position. */
   refresh() {
     if (!this.getRow) return;
-    this.reserveHeight();
-    const { scrollTop, clientHeight } = this.element;
-    if (scrollTop > 0) this.keepColumnWidths();
-    const start = Math.max(0, Math.min(Math.floor(scrollTop / this.rowHeight), this.rowCount) - OVERSCAN_ROWS);
-    const end = Math.min(
-      this.rowCount,
-      Math.ceil((scrollTop + (clientHeight || 600)) / this.rowHeight) + OVERSCAN_ROWS,
-    );
+    const [start, end] = this.wrapsText ? [0, this.rowCount] : this.measureVisibleRange();
     const visible = new Map();
     for (let index = start; index < end; index += 1) {
       const row = this.getRow(index);
@@ -121,6 +124,16 @@ export class Grid {
     this.rowElements = visible;
     this.arrangeRows([...visible.values()]);
     this.setSpacers(start, this.rowCount - end);
+  }
+
+  /** Return the index of the first row to render, and the index after the last. */
+  measureVisibleRange() {
+    this.reserveHeight();
+    const { scrollTop, clientHeight } = this.element;
+    if (scrollTop > 0) this.keepColumnWidths();
+    const start = Math.min(Math.floor(scrollTop / this.rowHeight), this.rowCount) - OVERSCAN_ROWS;
+    const end = Math.ceil((scrollTop + (clientHeight || 600)) / this.rowHeight) + OVERSCAN_ROWS;
+    return [Math.max(0, start), Math.min(this.rowCount, end)];
   }
 
   /** Let columns grow but not shrink, so that they do not jitter as rows scroll past. */
