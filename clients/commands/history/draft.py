@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import tomllib
 from pathlib import Path
 from typing import Any, Final
@@ -14,6 +15,7 @@ from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
+from triplewire.clients.historic.register import Register
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
@@ -145,11 +147,14 @@ def _check_first_rows(drafted: Draft, file: Path) -> str:
     """Run a draft on the start of its file, and return why an import would fail, or an empty string."""
     try:
         mapping = parse_toml_mapping(tomllib.loads(drafted.text), file)
-        return _describe_rejections(preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=0))
+        preview = preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=sys.maxsize)
     except SparkRequired:
         return ""
     except (HistoryError, tomllib.TOMLDecodeError) as error:
         return str(error)
+    if isinstance(drafted, MappingDraft):
+        return _describe_rejections(preview)
+    return _describe_rejections(preview) or Register.from_quads(mapping, preview.quads).describe_conflicts() or ""
 
 
 def _describe_rejections(preview: ImportPreview) -> str:

@@ -21,6 +21,7 @@ from click.core import ParameterSource
 from triplewire.broker.redaction import redact_url
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.values.graph_names import is_absolute_iri
+from triplewire.broker.values.times import parse_time_option
 from triplewire.clients.commands.common import (
     CredentialAndTlsOptions,
     choose_load_target,
@@ -72,7 +73,7 @@ class TimeParam(click.ParamType):  # type: ignore[type-arg]  # generic from clic
         if text == "now":
             return datetime.now(UTC)
         try:
-            timestamp = datetime.fromisoformat(text)
+            timestamp = parse_time_option(text)
             return (timestamp if timestamp.tzinfo is not None else timestamp.astimezone()).astimezone(UTC)
         except (ValueError, OverflowError):
             self.fail(f"{text!r} is not a time such as 2026-05-04T10:00:00Z or 2026-05-04", param, ctx)

@@ -115,7 +115,7 @@ def has_row_numbers(cells: Sequence[str]) -> bool:
 def find_id_columns(table: CsvSample) -> tuple[int, ...]:
     """Return the columns that identify the rows of a register, or none if no header suggests that rows are things."""
     iri_index = find_iri_column(table)
-    if iri_index is not None and _count_distinct(table, iri_index) >= _MIN_DISTINCT_FRACTION * len(table.all_rows):
+    if iri_index is not None and 2 * _count_distinct(table, iri_index) > len(table.all_rows):
         return (iri_index,)
     candidates = []
     for index, rank in enumerate(map(_rank_header, table.with_plain_names().column_names)):

@@ -142,6 +142,13 @@ def test_draft_that_rejects_too_many_rows_says_so(out, capsys):
     assert capsys.readouterr().err.count("WARNING") == 1
 
 
+@pytest.mark.parametrize("out", [[], ["--out", "m.toml"]])
+def test_register_whose_rows_conflict_says_so(out, capsys):
+    Path("lab.csv").write_text("URI,name\nurn:s:1,Park\nurn:s:2,Zoo\nurn:s:2,Harbour\n")
+    assert cli.run(["import", "draft", "lab.csv", *out]) == 0
+    assert capsys.readouterr().err.count("WARNING") == 1
+
+
 def test_saved_draft_reports_a_conflict_beyond_the_dry_run(monkeypatch, capsys):
     monkeypatch.setattr(
         "triplewire.clients.historic.plain.preview.preview_files.__kwdefaults__", {"max_values": 2, "max_quads": 9}

@@ -9,7 +9,7 @@ from support.examples import slow_after
 from support.running import RunningBroker
 from support.spark import shared_session
 
-from triplewire.clients import ConnectionLost, HistoryEditor, SparqlClient, cli
+from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
 
 HISTORY = '''
 [history.readings]
@@ -232,6 +232,29 @@ def test_warning_comes_before_anything_is_stored(site, monkeypatch):
     site.capsys.readouterr()
     assert site.run("c.csv", "--mapping", "rome.toml", "--no-spark") == cli.EXIT_UNREACHABLE
     assert "import undo" in site.capsys.readouterr().err
+
+
+def test_import_without_the_right_to_query_loads_but_cannot_be_undone(site, monkeypatch):
+    def refuse(*_, **__):
+        raise BrokerRefused("forbidden", 403, "no scope")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(SparqlClient, "select", refuse)
+        site.import_file("c", "utc")
+    assert site.run("undo", *site.list_ids()) == 1
+    assert site.client.ask("ASK { ?s ?p ?o }")
+
+
+def test_undo_keeps_what_a_later_file_has_stated_until_that_is_undone_too(site):
+    empty = site.read_all()
+    site.import_file("a", "utc")
+    site.import_file("c", "utc")
+    first_id, second_id = site.list_ids()
+    assert site.run("undo", first_id) == 0
+    remaining = site.read_all()
+    assert site.run("undo", second_id) == 0
+    assert site.read_all() == empty
+    assert remaining == site.compute_result([("c", "utc")])
 
 
 def test_log_forgets_the_oldest_imports(site, monkeypatch):
