@@ -235,3 +235,20 @@ def test_wall_display_sums_more_keys_than_it_draws_and_continues_after_a_restart
         expect_chart(page, "Each", "10 to 50")
         post_update(broker, "DELETE DATA { b:h1 a b:Heater }")
         expect(tile(page, "Total").locator(".value")).to_have_text("280")
+
+
+def test_tile_declares_that_its_meter_restarts(show, broker):
+    start = datetime(2019, 1, 1, tzinfo=UTC)
+    record(broker, [("pump", start + (24 * day + hour) * HOUR, 80 * hour) for day in range(2) for hour in (0, 5)])
+    history = {"name": "bikes", "keys": {"station": ["<urn:bikes:pump>"]}, "aggregate": "increase", "every": "range"}
+    page = show(
+        {"title": "Pumped", "history": history, "view": "number"},
+        {"title": "Declared", "history": history | {"restarts": True}, "view": "number"},
+        {"title": "Ignored", "history": history | {"aggregate": "ignored", "restarts": False}, "view": "number"},
+    )
+    for title, text in (("Pumped", "400"), ("Declared", "800"), ("Ignored", "1")):
+        expect(tile(page, title).locator(".value")).to_have_text(text)
+    choose_action(page, "Actions for Pumped", "Edit")
+    page.get_by_role("dialog").get_by_label("Meter", exact=True).select_option("Restarts from zero")
+    save_dialog(page)
+    expect(tile(page, "Pumped").locator(".value")).to_have_text("800")

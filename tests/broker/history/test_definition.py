@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from triplewire.broker import config
-from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.spu.analysis.analysis import analyze_query
 
@@ -51,6 +51,14 @@ def test_invalid_setting_is_named(setting, value):
     with pytest.raises(InvalidSetting) as raised:
         define({f"history.h.{setting}": value})
     assert raised.value.setting == f"history.h.{setting}"
+
+
+def test_restarts_is_true_false_or_auto_and_does_not_change_the_points():
+    definitions = [define({"history.h.restarts": text}) for text in ("true", "false", "auto")]
+    assert [definition.restarts for definition in definitions] == [True, False, None]
+    assert {definition.fingerprint for definition in definitions} == {define({}).fingerprint}
+    with pytest.raises(ConfigError, match=r"history\.h\.restarts"):
+        define({"history.h.restarts": "daily"})
 
 
 @pytest.mark.parametrize(
