@@ -62,21 +62,26 @@ class NaiveMeter:
     def _judge_fall(self, fall):
         level, run = self.runs[fall - 1].number, self.runs[fall]
         end = self._find_return(fall)
-        if end and (self._is_total(fall) or self._jumps(fall, end) or self._wavers(fall, end)):
+        if end and self._is_dropout(fall, end):
             return self.runs[end].first, self.runs[end].number - level, 0
         if 0 <= run.number < 0.9 * level:
             return run.first, 0 if self._exceeds(run.number, 50, fall, fall) else run.number, 1
         return run.first, run.number - level, 0
+
+    def _is_dropout(self, fall, end):
+        is_prompt = end == fall + 1 or self._is_within_week(fall, end)
+        return (is_prompt and self._is_total(fall)) or self._jumps(fall, end) or self._wavers(fall, end)
+
+    def _is_within_week(self, fall, end):
+        return self.times[self.runs[end].first] - self.times[self.runs[fall - 1].last + 1] <= WEEK_US
 
     def _find_return(self, fall):
         level = self.runs[fall - 1]
         end = next((end for end in range(fall, len(self.runs)) if self.runs[end].number >= level.number), None)
         if end in {None, fall + 1}:
             return end
-        later = self.runs[end].first
-        nonzero_count = sum(map(bool, self.numbers[level.last + 1 : later]))
-        is_soon = self.times[later] - self.times[level.last + 1] <= WEEK_US
-        return end if is_soon and nonzero_count <= (100_000 if self.restarts is False else 1000) else None
+        limit = (100_000 if self.restarts is False else 1000) if self._is_within_week(fall, end) else 200
+        return end if sum(map(bool, self.numbers[level.last + 1 : self.runs[end].first])) <= limit else None
 
     def _list_nearby_rises(self, fall):
         runs, times = self.runs, self.times
@@ -101,11 +106,12 @@ class NaiveMeter:
         highs = accumulate((min(run.number, level) for run in self.runs[fall : end + 1]), max)
         jump, index = max((later - earlier, index) for index, (earlier, later) in enumerate(pairwise(highs), fall + 1))
         hours = (self.times[self.runs[end].first] - self.times[self.runs[fall].first]) / HOUR_US
-        rise_count = 2 if hours <= (2 if self.restarts else 12) else 50
-        return jump >= (level - self.runs[fall].number) / 4 and self._exceeds(jump, rise_count, fall, index)
+        rise_count = 2 if self.restarts is False or hours <= (2 if self.restarts else 12) else 50
+        is_large = self._exceeds(jump, rise_count, fall, index) if self._list_nearby_rises(fall) else not self.restarts
+        return is_large and jump >= (level - self.runs[fall].number) / 4
 
     def _wavers(self, fall, end):
-        numbers = [run.number for run in self.runs[fall:end]]
+        numbers = self.numbers[self.runs[fall].first : self.runs[end].first]
         depth = self.runs[fall - 1].number - min(numbers)
         sag_count = sum(0.05 * depth < earlier - later < later for earlier, later in pairwise(numbers))
         return sag_count >= 2 and 4 * sag_count >= sum(earlier < later for earlier, later in pairwise(numbers))

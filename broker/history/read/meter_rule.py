@@ -26,6 +26,7 @@ searches that far back for a greater reading. That is why the reach is limited i
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from itertools import pairwise
 from operator import lt
@@ -40,12 +41,13 @@ from .number_reader import NumberReader, Reading
 # The reach of a dropout is a week, and this many readings other than zero. A meter that stands still has no limit.
 _MAX_DROPOUT_READINGS = 1000
 _MAX_DROPOUT_READINGS_OF_TOTAL = 100_000  # with `restarts = false`
+# A meter that is read rarely has this many readings to return, however long they take.
+_MAX_SLOW_DROPOUT_READINGS = 200
 # A jump makes up at least this share of the fall in one step.
 _MIN_JUMP_SHARE = 0.25
 # A jump is more than this many usual rises if the meter returns soon, and otherwise an impossible number of them.
 _JUMP_RISES, _IMPOSSIBLE_RISES = 2, 50
-_SOON_US = 12 * HOUR_US
-_SOON_US_IF_RESTARTS = MAX_BLIP_US
+_SOON_US_BY_RESTARTS = {True: MAX_BLIP_US, None: 12 * HOUR_US, False: math.inf}
 # A sag is a further fall by at least this share of the whole depth, and by less than half of the reading.
 _MIN_SAG_SHARE = 0.05
 _MAX_RISES_PER_SAG = 4
@@ -117,14 +119,12 @@ class MeterRule:
 
     def is_within_reach(self, window: Window, level: int, later: int) -> bool:
         """Check whether a dropout that follows the reading at the index `level` can last until the index `later`."""
-        if window.times[later] - window.times[level + 1] > WEEK_US:
-            return False
-        limit = self._max_dropout_readings
+        limit = self._max_dropout_readings if _is_within_week(window, level, later) else _MAX_SLOW_DROPOUT_READINGS
         return later - level <= limit or window.count_nonzero_between(level, later) <= limit
 
     def _has_greater_within_reach(self, reading: Reading) -> bool:
-        since_us = reading[0] - WEEK_US
-        return self._reader.may_follow_greater(self._series_id, reading, since_us, self._max_dropout_readings + 1)
+        counts = (_MAX_SLOW_DROPOUT_READINGS + 1, self._max_dropout_readings + 1)
+        return self._reader.may_follow_greater(self._series_id, reading, reading[0] - WEEK_US, counts)
 
     def _lacks_earlier(self, window: Window, first: int) -> bool:
         """Check whether a dropout from before the believed runs could include the reading at `first`."""
@@ -143,6 +143,10 @@ class MeterRule:
             return True
         is_below_level = max(runs.numbers[next_run:]) < max(runs.numbers[:next_run])
         return is_below_level and self.is_within_reach(window, last - 1, runs.lasts[-1])
+
+
+def _is_within_week(window: Window, level: int, later: int) -> bool:
+    return window.times[later] - window.times[level + 1] <= WEEK_US
 
 
 class _Falls:
@@ -172,8 +176,8 @@ class _Falls:
             elif firsts[fall] <= self._first:
                 continue
             elif number >= 0 and is_deep_fall(level, number):
-                is_used_meter = number > 0 and self._exceeds(number, _IMPOSSIBLE_RISES, fall, fall)
-                yield Verdict(lasts[fall - 1], firsts[fall], 0.0 if is_used_meter else number, is_reset=True)
+                use = 0.0 if self._is_used_meter(fall) else number
+                yield Verdict(lasts[fall - 1], firsts[fall], use, is_reset=True)
             else:
                 yield Verdict(lasts[fall - 1], firsts[fall], number - level)
 
@@ -195,19 +199,20 @@ class _Falls:
 
     def _is_dropout(self, fall: int, end: int) -> bool:
         """Judge a fall from which the meter returns with the run `end`."""
-        restarts = self._rule.restarts
-        if restarts is False:
-            return True
-        if restarts is None and self._is_total(fall):
+        # Given enough time, a meter that has been replaced counts its way back to the old one's reading.
+        is_prompt = end == fall + 1 or _is_within_week(self._window, self._lasts[fall - 1], self._firsts[end])
+        if is_prompt and self._is_total(fall):
             return True
         return self._jumps_back(fall, end) or self._wavers(fall, end)
 
     def _is_total(self, fall: int) -> bool:
+        if self._rule.restarts is not None:
+            return not self._rule.restarts
         return self._get_nearby_rises(fall).suggest_total(self._get_time(fall), self._numbers[fall - 1])
 
     def _wavers(self, fall: int, end: int) -> bool:
         """Check whether the meter often sags on its way back. A meter that has restarted only counts up."""
-        numbers = self._numbers[fall:end]
+        numbers = self._window.numbers[self._firsts[fall] : self._firsts[end]]  # with the blips, which are sags too
         min_sag = _MIN_SAG_SHARE * (self._numbers[fall - 1] - min(numbers))
         sag_count = sum(1 for earlier, later in pairwise(numbers) if min_sag < earlier - later < later)
         return sag_count > 1 and sag_count * _MAX_RISES_PER_SAG >= sum(map(lt, numbers, numbers[1:]))
@@ -222,15 +227,24 @@ class _Falls:
                 previous, highest = highest, min(self._numbers[run], level)
                 if highest - previous >= jump:
                     jump, jump_run = highest - previous, run
-        soon_us = _SOON_US_IF_RESTARTS if self._rule.restarts else _SOON_US
-        is_soon = self._get_time(end) - self._get_time(fall) <= soon_us
-        return jump >= min_jump and self._exceeds(jump, _JUMP_RISES if is_soon else _IMPOSSIBLE_RISES, fall, jump_run)
+        if jump < min_jump:
+            return False
+        restarts = self._rule.restarts
+        if (usual_rise := self._find_usual_rise(fall, jump_run)) is None:
+            return not restarts
+        is_soon = self._get_time(end) - self._get_time(fall) <= _SOON_US_BY_RESTARTS[restarts]
+        return jump > usual_rise * (_JUMP_RISES if is_soon else _IMPOSSIBLE_RISES)
 
-    def _exceeds(self, amount: float, rise_count: int, fall: int, run: int) -> bool:
-        """Check whether an amount in the step to a run is more than `rise_count` of the rises near a fall."""
+    def _is_used_meter(self, fall: int) -> bool:
+        """Check whether the reading after a reset is more than a meter can have counted in that step."""
+        number = self._numbers[fall]
+        usual_rise = self._find_usual_rise(fall, fall) if number > 0 else None
+        return usual_rise is not None and number > usual_rise * _IMPOSSIBLE_RISES
+
+    def _find_usual_rise(self, fall: int, run: int) -> float | None:
+        """Return the usual rise near a fall, for the length of the step to a run."""
         step_us = self._get_time(run) - self._window.times[self._lasts[run - 1]]
-        usual_rise = self._get_nearby_rises(fall).find_usual_rise(self._get_time(fall), step_us)
-        return usual_rise is not None and amount > rise_count * usual_rise
+        return self._get_nearby_rises(fall).find_usual_rise(self._get_time(fall), step_us)
 
     def _get_nearby_rises(self, fall: int) -> NearbyRises:
         """Return the rises near this fall and all later ones. They take wide margins, which most falls do not need."""

@@ -20,16 +20,19 @@ QUOTED_NUMBERS_END = '":'
 _NUMBER_SQL = f"coalesce(number, CASE WHEN text < '{QUOTED_NUMBERS_END}' THEN parse_quoted_number(text) END)"
 _READINGS_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading NOT NULL ORDER BY time"
 _CHANGES_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading != ? ORDER BY time"
-_GREATER_SQL = f"""
+_LAST_NONZERO_SQL = f"""
+SELECT time, {_NUMBER_SQL} AS reading FROM merged_points WHERE series = :series AND time < :end AND reading != 0
+"""  # noqa: S608 - only constants are inserted
+_GREATEST_SQL = f"SELECT max(reading), min(time) FROM ({_LAST_NONZERO_SQL} ORDER BY time DESC LIMIT :count)"  # noqa: S608
+_GREATER_SINCE_SQL = f"""
 SELECT 1 FROM (
-    SELECT {_NUMBER_SQL} AS reading FROM merged_points
-    WHERE series = :series AND time < :end AND reading != 0 AND time >= coalesce((
+    {_LAST_NONZERO_SQL} AND time >= coalesce((
         SELECT time FROM merged_points WHERE series = :series AND time < :since AND {_NUMBER_SQL} NOT NULL
         ORDER BY time DESC LIMIT 1
     ), :since)
     ORDER BY time DESC LIMIT :count
 ) WHERE reading > :number LIMIT 1
-"""  # noqa: S608 - only constants are inserted
+"""  # noqa: S608
 # From a reading, these hop to the nearest one with another number, until they have passed the time `until`. Each row
 # has the time and the number of that reading, and the time of its neighbor on the near side of the change.
 _HOPS_SQL = f"""
@@ -92,16 +95,24 @@ class NumberReader:
         arguments = (series_id, MIN_TIME_US, end_us, count - len(readings))
         return self._execute(f"{_READINGS_SQL} DESC LIMIT ?", arguments).fetchall()[::-1] + readings
 
-    def may_follow_greater(self, series_id: int, reading: Reading, since_us: int, count: int) -> bool:
+    def may_follow_greater(self, series_id: int, reading: Reading, since_us: int, counts: tuple[int, int]) -> bool:
         """Return False only if no reading shortly before `reading` has a greater number.
 
-        The search covers `count` readings other than zero, but ends with the last reading before `since_us`.
+        The search ends with the last reading before `since_us`. `counts` has the least and the greatest number of
+        readings other than zero that it covers regardless of that time.
         """
         end_us, limit = reading
         if limit < 0 or any(number > limit for _, number in self._list_unmerged(series_id, MIN_TIME_US, end_us)):
             return True
-        arguments = {"series": series_id, "since": since_us, "end": end_us, "count": count, "number": limit}
-        return bool(self._execute(_GREATER_SQL, arguments).fetchall())
+        min_count, max_count = counts
+        arguments = {"series": series_id, "since": since_us, "end": end_us, "count": min_count, "number": limit}
+        [(greatest, oldest_us)] = self._execute(_GREATEST_SQL, arguments).fetchall()
+        if greatest is None:
+            return False
+        if greatest > limit or oldest_us < since_us:
+            return bool(greatest > limit)
+        arguments |= {"end": oldest_us, "count": max_count - min_count}
+        return bool(self._execute(_GREATER_SINCE_SQL, arguments).fetchall())
 
     def find_change_before(self, series_id: int, reading: Reading) -> Reading | None:
         """Return the newest reading before `reading` that has another number, if there is one."""

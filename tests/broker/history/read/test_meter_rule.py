@@ -49,7 +49,7 @@ def generate_readings(rng, count):
     numbers = [rng.choice([0, 1000, 10**6])]
     while len(numbers) < count:
         level = numbers[-1]
-        length = rng.choice([1, 1, 1, 2, 2, 5, 12, 13, 30, 30, 168, 169, 300, rng.choice([999, 1000, 1001, 1500])])
+        length = rng.choice([1, 1, 1, 2, 2, 5, 12, 13, 30, 30, 168, 169, 200, 201, rng.choice([999, 1000, 1001, 1500])])
         low = rng.choice([0, 0, -1, level // 2, level - 1, level - 2 * length, 9 * level + 1])
         back = [level + rng.randrange(2)]
         rises = rng.choices(rng.choice([range(9), [1], [0] * 20 + [3]]), k=length)
@@ -64,7 +64,7 @@ def generate_readings(rng, count):
                 rng.choices(range(abs(level) + 1), k=min(length, 8)),
             ]
         )
-    step_us = rng.choice([HOUR_US, HOUR_US // 6, HOUR_US // 120])
+    step_us = rng.choice([24 * HOUR_US, HOUR_US, HOUR_US // 6, HOUR_US // 120])
     steps_us = rng.choices([step_us, 3 * HOUR_US, 240 * HOUR_US], [1000, rng.randrange(9), rng.randrange(2)], k=count)
     return list(zip(accumulate(steps_us), numbers, strict=False))
 
@@ -106,8 +106,10 @@ LIMITS = {
     "1,001 changing readings": ([5000, *range(1, 1002), 5001], None, 4000),
     "more readings of a declared total": ([5000, *range(1, 3001), 5001], False, 1),
     "zeros do not count": ([5000, *[0] * 3000, 7, 5001], None, 1),
-    "a week of zeros": ([5000, *[0] * 10_079, 7, 5001], None, 1),
-    "over a week of zeros": ([5000, *[0] * 10_080, 7, 5001], None, 4994),
+    "a week": ([5000, *[0] * 9780, *range(1, 301), 5001], None, 1),
+    "over a week": ([5000, *[0] * 9781, *range(1, 301), 5001], None, 4701),
+    "200 readings in over a week": ([4999, 5000, *[0] * 11_000, *range(1, 201), 5001], None, 1),
+    "201 readings in over a week": ([4999, 5000, *[0] * 11_000, *range(1, 202), 5001], None, 4800),
     "standing still": ([5000, *[7] * 11_000, 5001], None, 1),
 }
 

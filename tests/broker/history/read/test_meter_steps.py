@@ -95,6 +95,17 @@ def test_restarts_declares_the_kind_of_meter(broker, values, restarts, increase,
         assert sum(meter.read(aggregate, restarts=restarts, every="2h")) == expected
 
 
+@pytest.mark.parametrize("restarts", ["auto", "false"])
+@pytest.mark.parametrize(
+    ("values", "increase"),
+    [([9000, 9010, 4020, 4025, 4030, 9050], 50), ([40, 50, *range(10, 70, 10)], 70)],
+    ids=["dropout", "new meter that passes the old one"],
+)
+def test_monthly_readings_return_from_a_dropout_only_with_a_jump(broker, values, increase, restarts):
+    meter = Meter(broker, [(730 * month, value) for month, value in enumerate(values)])
+    assert meter.read(restarts=restarts) == [increase]
+
+
 @pytest.mark.parametrize("newest", [1050, 1500])
 def test_reading_that_a_wrong_clock_dates_in_the_future_does_not_change_the_total(broker, newest):
     meter = Meter(broker, [(0, 1000), (10**6, 1010), (2, 1020), (3, newest)])
