@@ -159,7 +159,9 @@ def parse_zone(text: Column, names: tuple[tuple[str, str], ...]) -> Column:
         table = F.create_map(*[F.lit(name) for pair in names for name in pair])
         zone = F.coalesce(F.try_element_at(table, zone), zone)
     # Spark's conversions fail the job for an unknown zone, whereas its parser gives null.
-    return F.when(F.try_to_timestamp(zone, F.lit("VV")).isNotNull(), zone)
+    is_known = F.try_to_timestamp(zone, F.lit("VV")).isNotNull()
+    # That parser needs an offset's colon and minutes, and allows more than 14 hours.
+    return F.when(F.when(zone.rlike("^[+-]"), zone.rlike(rf"^{UTC_OFFSET_PATTERN}\z")).otherwise(is_known), zone)
 
 
 def _add_days(timestamp: Column, days: int) -> Column:
