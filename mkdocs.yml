@@ -135,6 +135,7 @@ nav:
       - reference/health.md
       - reference/performance.md
       - reference/settings.md
+      - reference/values.md
       - reference/command-line.md
       - reference/python.md
       - Security guarantees: reference/security.md

@@ -46,7 +46,10 @@ as `store.data`, is always relative to the working directory.
 
 A duration, such as `max_age`, is one number with the unit `ms`, `s`, `m` (minutes), `h`, `d` or `w`, as in `1.5h`, or
 is written in ISO 8601, as in `P30D`, `P1W` or `PT1H30M`. Options and URL parameters have the same spellings. Only a
-history's `every` takes months and years (`P1M`, `1y`), because they have no fixed length."""
+history's `every` takes months and years (`P1M`, `1y`), because they have no fixed length.
+
+A graph is named by its IRI or with a prefix from `[sparql.prefixes]`, as in `ex:site`. See
+[Graph names, zones and times](values.md)."""
 
 _OLDER_NAMES = """## Older names
 
