@@ -45,10 +45,12 @@ def test_long_texts_wrap_and_show_their_language(page, empty_broker, axe):
     insert(
         empty_broker,
         f"""hq:c rdfs:comment "{sentence}"@en, "{"x" * 200}"@de ; hq:broader hq:b .
+        hq:broader rdfs:label "is part of"@en, "gehört zu"@de .
         hq:b rdfs:label "A label that is too long for a box of the diagram" """,
     )
     open_resource(page, "c")
-    expect(values(page)).to_contain_text(["too long", sentence.strip(), "xxx"])
+    expect(values(page)).to_contain_text([sentence.strip(), "xxx", "too long"])
+    expect(page.locator(".neighborhood .property")).to_have_text(["is part of"])
     tags = (
         values(page)
         .locator("[lang]")

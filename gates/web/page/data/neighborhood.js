@@ -2,7 +2,7 @@
 
 import { el, svg } from "../ui/dom.js";
 import { requestLabel } from "../rdf/labels.js";
-import { resourceHref, shortName, termText } from "../rdf/term_view.js";
+import { resourceHref, termText } from "../rdf/term_view.js";
 
 const MAX_NEIGHBORS_PER_SIDE = 8;
 const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [1040, 34, 210];
@@ -52,24 +52,24 @@ export class Neighborhood {
   }
 }
 
-/** Return [IRI, names of the linking properties] for each distinct resource in one column of the rows. */
+/** Return [IRI, IRIs of the linking properties] for each distinct resource in one column of the rows. */
 function collectNeighbors(iri, rows, variable) {
   const propertiesByNeighbor = new Map();
   for (const row of rows) {
     const term = row[variable];
     if (term?.type !== "uri" || term.value === iri) continue;
-    const names = propertiesByNeighbor.get(term.value) ?? new Set();
-    propertiesByNeighbor.set(term.value, names.add(shortName(row.property.value)));
+    const properties = propertiesByNeighbor.get(term.value) ?? new Set();
+    propertiesByNeighbor.set(term.value, properties.add(row.property.value));
   }
   return [...propertiesByNeighbor]
-    .map(([neighbor, names]) => [neighbor, [...names].join(", ")])
+    .map(([neighbor, properties]) => [neighbor, [...properties]])
     .sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
 const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * ROW_HEIGHT;
 
 /** Draw a neighbor and its labeled edge to the center. */
-function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
+function drawNeighbor([iri, properties], x, y, height, isLeft) {
   const [fromX, toX] = isLeft ? [NODE_WIDTH, (WIDTH - NODE_WIDTH) / 2] : [(WIDTH + NODE_WIDTH) / 2, WIDTH - NODE_WIDTH];
   // The edge is level under its label, and then curves to the center.
   const [outerX, bendX, innerX] = isLeft
@@ -77,15 +77,18 @@ function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
     : [toX, toX - EDGE_LABEL_WIDTH, fromX];
   const middleX = (bendX + innerX) / 2;
   const pathData = `M${outerX} ${y} H${bendX} C${middleX} ${y} ${middleX} ${height / 2} ${innerX} ${height / 2}`;
-  return [
-    svg("path", { class: "edge", d: pathData }),
-    svg(
-      "text",
-      { class: "property", x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" },
-      truncate(propertyNames, 19),
-    ),
-    drawNode(iri, x, y, false),
-  ];
+  const text = svg("text", {
+    class: "property",
+    x: isLeft ? fromX + 4 : toX - 4,
+    y: y - 4,
+    "text-anchor": isLeft ? "start" : "end",
+  });
+  const showNames = () => {
+    text.textContent = truncate(properties.map(value => termText({ type: "uri", value })).join(", "), 19);
+  };
+  showNames();
+  for (const property of properties) requestLabel(property, showNames);
+  return [svg("path", { class: "edge", d: pathData }), text, drawNode(iri, x, y, false)];
 }
 
 function drawNode(iri, x, y, isCenter) {
