@@ -1,17 +1,23 @@
 // The markers in a map's view. They are buttons that share one tab stop: the arrow keys move among them.
+//
+// With dots, a view of many places is painted by dot_layer.js. The buttons then stand for groups of dots, and are
+// invisible unless they have the focus or warn of a limit.
 
 import { LabelPlacer, MAX_LABEL_LENGTH } from "../../charts/label_placer.js";
 import { patchChildren } from "../../charts/patch.js";
 import { shortenText } from "../../charts/text.js";
 import { el } from "../../ui/dom.js";
 import { Icon, Marker } from "../../vendor/leaflet.js";
-import { clusterPlaces } from "../clusters.js";
+import { clusterPlaces, countOccupiedCells } from "../clusters.js";
 import { findVerticalStretch } from "../geometry.js";
 import { paint, summarize } from "../marks.js";
+import { DotLayer } from "./dot_layer.js";
 
 // Sizes in pixels, as in map.css.
 const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 10, 3];
-const MAX_DENSE_PLACES = 500; // with more places in view, markers keep twice the distance, which bounds their number
+const VIEW_MARGIN = 250; // places this far outside the view still count, so that groups stay the same while the map pans
+const MAX_SPARSE_PLACES = 500; // in view
+const MAX_CLOSE_MARKERS = 400; // more markers for more than MAX_SPARSE_PLACES keep twice the distance
 const [DOT_SIZE, MIN_DOT_DISTANCE] = [16, 2]; // the size includes a transparent rim
 const MAX_LABELED_MARKERS = 150;
 const MIN_HEIGHT_FOR_LABEL = 56; // of a polygon, for a label below its marker
@@ -28,33 +34,43 @@ const ElementIcon = Icon.extend({
 const measureMarker = characters => Math.max(MARKER_HEIGHT, characters * CHARACTER_WIDTH + MARKER_PADDING);
 const isBareOutline = ({ value, shape, position }) =>
   value === null && shape.lines.length + shape.polygons.length > 0 && position === shape.anchors.at(-1);
+const isArea = ({ shape }) => shape.polygons.length > 0 && shape.points.length === 0;
 
 export class MarkerLayer {
   /** @param onSelect Called with the places of a marker that the user activates, its position and its button. */
   constructor(map, tools, onSelect) {
     Object.assign(this, { map, tools, onSelect, markersByPosition: new Map(), buttons: [] });
+    this.dots = new DotLayer(map, onSelect);
   }
 
-  show(places, marks) {
+  show(allPlaces, marks) {
     const size = this.map.getSize();
     const origin = this.map.getPixelBounds().min;
-    const contains = ([x, y]) => x >= 0 && y >= 0 && x <= size.x && y <= size.y;
+    const contains = ([x, y], margin = 0) =>
+      x >= -margin && y >= -margin && x <= size.x + margin && y <= size.y + margin;
     const toPixel = ({ x, y }) => [x - origin.x, y - origin.y];
-    for (const place of places) {
+    const places = [];
+    for (const place of allPlaces) {
       const { x, y } = this.map.project({ lng: place.position[0], lat: place.position[1] });
       place.x = x;
       place.y = y;
-      place.isInView = contains(toPixel(place));
+      const pixel = toPixel(place);
+      place.isInView = contains(pixel);
+      if (contains(pixel, VIEW_MARGIN)) places.push(place);
     }
-    const spacing = findSpacing(places, marks);
+    const visiblePlaces = places.filter(({ isInView }) => isInView);
+    const paintsDots = marks.hasDots && visiblePlaces.length > MAX_SPARSE_PLACES;
+    this.map.getContainer().classList.toggle("dots", marks.hasDots);
+    this.map.getContainer().classList.toggle("painted", paintsDots);
+    this.dots.show(paintsDots ? visiblePlaces.filter(place => !isArea(place)) : [], marks);
+    const spacing = findSpacing(visiblePlaces, marks);
     // Shapes without a value are the background, unless the map has nothing else.
-    const outlines = places.every(isBareOutline) ? [] : places.filter(isBareOutline);
+    const outlines = allPlaces.every(isBareOutline) ? [] : places.filter(isBareOutline);
     const subjects = outlines.length ? places.filter(place => !isBareOutline(place)) : places;
     const clusters = clusterPlaces(subjects, spacing, place => place.limit && place.isInView, outlines)
       .filter(({ seed }) => seed.isInView)
       .map(cluster => ({ ...cluster, summary: summarize(cluster.places) }));
     const namedClusters = clusters.filter(({ summary }) => summary.subject);
-    this.map.getContainer().classList.toggle("dots", marks.hasDots);
     this.showsCounts = namedClusters.length < clusters.length;
     marks.name(namedClusters.map(({ summary }) => summary.subject)).forEach(({ name }, index) => {
       namedClusters[index].name = name;
@@ -127,18 +143,30 @@ export class MarkerLayer {
     this.tabStop = button;
     if (button) button.tabIndex = 0;
   }
+
+  destroy() {
+    this.dots.destroy();
+  }
+}
+
+/** Return the [width, height] that markers keep from each other. */
+function findSpacing(visiblePlaces, marks) {
+  const isSparse = visiblePlaces.length <= MAX_SPARSE_PLACES;
+  if (marks.hasDots && isSparse) return [MIN_DOT_DISTANCE, MIN_DOT_DISTANCE];
+  const spacing = marks.hasDots ? [DOT_SIZE, DOT_SIZE] : measureTextMarkers(visiblePlaces.length, marks);
+  if (isSparse || countOccupiedCells(visiblePlaces, spacing) <= MAX_CLOSE_MARKERS) return spacing;
+  return spacing.map(length => 2 * length);
 }
 
 /** Return the [width, height] that leaves room for the text of most markers. */
-function findSpacing(places, marks) {
-  const isDense = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES;
-  if (marks.hasDots) return isDense ? [DOT_SIZE, DOT_SIZE] : [MIN_DOT_DISTANCE, MIN_DOT_DISTANCE];
+function measureTextMarkers(placeCount, marks) {
   const values = marks.coloredPlaces.length ? marks.extent : [];
   const signCount = marks.format.limits.length;
   // A count with two digits fits the smallest marker. A marker with a sign needs room for a total, such as "of 266".
-  const characters = Math.max(signCount ? 3 : 2, ...values.map(value => marks.formatShortly(value).length));
-  const factor = isDense ? 2 : 1;
-  return [factor * (measureMarker(characters + signCount) + GAP), factor * (MARKER_HEIGHT + GAP)];
+  const countCharacters = placeCount < 1000 ? String(placeCount).length : "1.23K".length;
+  const valueCharacters = values.map(value => marks.formatShortly(value).length);
+  const characters = Math.max(signCount ? 3 : 2, countCharacters, ...valueCharacters);
+  return [measureMarker(characters + signCount) + GAP, MARKER_HEIGHT + GAP];
 }
 
 /** Give clusters a `label` if there is room for most names. Shapes get a label wherever there is room. */
@@ -169,10 +197,7 @@ function drawMarker({ button, label: labelElement }, cluster, description) {
   paint(button, summary);
   button.classList.toggle("several", !summary.subject);
   button.classList.toggle("stacked", places.length > 1);
-  button.classList.toggle(
-    "of-area",
-    places.every(({ shape }) => shape.polygons.length > 0 && shape.points.length === 0),
-  );
+  button.classList.toggle("of-area", places.every(isArea));
   if (button.title !== description) button.title = button.ariaLabel = description;
   const sign = signs && el("span", { class: "sign" }, signs);
   if (button.textContent !== signs + text + total) {

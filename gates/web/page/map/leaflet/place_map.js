@@ -113,6 +113,7 @@ export class PlaceMap {
   destroy() {
     this.resizeObserver.disconnect();
     this.background?.destroy();
+    this.markers.destroy();
     this.map.off("moveend").remove();
   }
 }
