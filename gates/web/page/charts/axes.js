@@ -25,12 +25,14 @@ const ALL_STEPS = listSteps([1, 2, 2.5, 5], -32);
 const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
 const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
 
+export const YEAR_TICKS = { incrs: WHOLE_STEPS, space: 56, size: 24, values: (_, years) => years.map(String) };
+
 /**
  * Return the x axis, which shows local times, and the y axis. `levels` are texts for its values 0, 1, 2...
  *
- * @param getBarAxis For a chart of bars, returns the present `barAxis` of `TimeChart.show`.
+ * @param timeTicks Other ticks for the x axis: YEAR_TICKS, or a result of `createBarTicks`.
  */
-export function createAxes(unit, levels, getBarAxis = null) {
+export function createAxes(unit, levels, timeTicks = {}) {
   const style = {
     font: LABEL_FONT,
     labelFont: LABEL_FONT,
@@ -47,7 +49,7 @@ export function createAxes(unit, levels, getBarAxis = null) {
       values: TIME_FORMATS,
       size: 34,
       lineGap: 1.2,
-      ...(getBarAxis && createBarTicks(getBarAxis)),
+      ...timeTicks,
     },
     {
       ...style,
@@ -64,8 +66,12 @@ export function createAxes(unit, levels, getBarAxis = null) {
   ];
 }
 
-/** Return the options of an x axis that names intervals below their middles, as many as there is room for. */
-function createBarTicks(getBarAxis) {
+/**
+ * Return the options of an x axis that names intervals below their middles, as many as there is room for.
+ *
+ * @param getBarAxis Returns the present `barAxis` of `TimeChart.show`.
+ */
+export function createBarTicks(getBarAxis) {
   let labels = [];
   const splits = (plot, _axis, min, max) => {
     const { intervals, label } = getBarAxis();

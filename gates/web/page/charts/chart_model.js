@@ -6,10 +6,13 @@
 // The hard case is a key that differs in every row. It may be the thing (?sensor next to a repeating ?floor) or the ID
 // of a record (?observation next to a repeating ?sensor). Both tables have the same shape, so names must decide. If the
 // names do not, the chart has bars or unconnected points, because only a line claims that its points belong together.
+//
+// Years are times too. Counts by year are drawn as columns, because a line would bridge the years that have no row.
 
 import { shortName } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { classifyColumns, lastWord } from "./columns.js";
+import { findYearVariable, isRanking, readYear } from "./years.js";
 
 export const CHART_TYPES = [
   ["bar", "Bars"],
@@ -24,6 +27,7 @@ const MIN_DISTINCT_TIME_SHARE = 0.9; // a series with more repeated times mixes 
 const MIN_LOG_INTERVAL_MS = 60_000;
 const THING_WORDS =
   /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
+const PART_OF_YEAR_WORDS = /^(quarter|month|week|day)$/;
 const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
 
 const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results are drawn again with mostly the same terms
@@ -32,21 +36,22 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  * Plan the chart for some rows.
  *
  * @param options The user's choices of `type`, `value` and `series`. Choices that do not apply are ignored.
+ * @param sparql The query, which helps to recognize years.
  * @returns `panels`, each { id, variable, unit, hasOwnUnit, items }, where an item is a bar { row, value } or a series
  *   { id, row, points }; the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
- *   and `incompleteRowCount`, the number of rows that lack a number or a time.
+ *   `incompleteRowCount`, the number of rows that lack a number or a time; `hasTime`, whether a time axis is possible;
+ *   and `hasYears`, whether the times of the points are years instead of milliseconds.
  */
-export function planChart(variables, rows, options = {}) {
-  const columns = classifyColumns(variables, rows);
+export function planChart(variables, rows, options = {}, sparql = "") {
+  const { type, keys, columns, hasTime, hasYears } = chooseLayout(variables, rows, options, sparql);
+  const readTime = hasYears ? readYear : readPlotTime;
   const values = columns.numbers.includes(options.value)
     ? [options.value]
     : columns.values.filter(name => name !== options.series);
   if (!values.length) values.push(...columns.values);
-  const { type, keys } = chooseTypeAndKeys(variables, rows, columns, options);
   const plottableRows = rows.filter(
     row =>
-      values.some(name => termToNumber(row[name]) !== null) &&
-      (type === "bar" || readPlotTime(row[columns.time]) !== null),
+      values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || readTime(row[columns.time]) !== null),
   );
   const panels = values.flatMap(variable => {
     const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
@@ -60,11 +65,14 @@ export function planChart(variables, rows, options = {}) {
       items:
         type === "bar"
           ? unitRows.map(row => ({ row, value: termToNumber(row[variable]) }))
-          : buildSeries(unitRows, keys, columns.time, variable),
+          : buildSeries(unitRows, keys, row => readTime(row[columns.time]), variable),
     }));
   });
+  const hasColumns = hasYears && type === "line" && options.type !== "line" && panels.every(isSeriesOfCounts);
   return {
-    type,
+    type: hasColumns ? "column" : type,
+    hasTime,
+    hasYears,
     columns,
     keys,
     panels: panels
@@ -74,6 +82,35 @@ export function planChart(variables, rows, options = {}) {
     incompleteRowCount: rows.length - plottableRows.length,
   };
 }
+
+const isSeriesOfCounts = ({ items }) =>
+  items.length === 1 && items[0].points.every(([, value]) => Number.isInteger(value) && value >= 0);
+
+/** Return { type, keys, columns, hasTime, hasYears }. Years become the time axis if the rows have no finer time. */
+function chooseLayout(variables, rows, options, sparql) {
+  const columns = classifyColumns(variables, rows);
+  const layOut = (roles, type = options.type) => ({
+    ...chooseTypeAndKeys(variables, rows, roles, { ...options, type }),
+    columns: roles,
+    hasTime: Boolean(roles.time),
+    hasYears: false,
+  });
+  const candidates = columns.time ? [columns.time] : variables;
+  const year = findYearVariable(
+    candidates.filter(name => name !== options.value && name !== options.series),
+    rows,
+    sparql,
+  );
+  const yearColumns = year && classifyColumns(variables, rows, year);
+  if (!yearColumns?.values.length) return layOut(columns);
+  const prefersBars = isRanking(sparql, year) || yearColumns.keys.some(name => PART_OF_YEAR_WORDS.test(lastWord(name)));
+  const layout = layOut(yearColumns, prefersBars && !isChartType(options.type) ? "bar" : options.type);
+  if (layout.type !== "bar") return { ...layout, hasYears: true };
+  // Years that name bars are keys like any other.
+  return { ...layOut(columns, "bar"), hasTime: true };
+}
+
+const isChartType = type => CHART_TYPES.some(([id]) => id === type);
 
 /** Return [[key, rows], ...] in an order that does not depend on the order of the rows. */
 function groupRows(rows, variables) {
@@ -90,11 +127,11 @@ function groupRows(rows, variables) {
   return groups.map(group => [rowKey(group[0], variables), group]).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function buildSeries(rows, keys, time, variable) {
+function buildSeries(rows, keys, timeOf, variable) {
   return groupRows(rows, keys).map(([id, seriesRows]) => ({
     id,
     row: seriesRows[0],
-    points: seriesRows.map(row => [readPlotTime(row[time]), termToNumber(row[variable])]),
+    points: seriesRows.map(row => [timeOf(row), termToNumber(row[variable])]),
   }));
 }
 
@@ -113,9 +150,7 @@ function chooseTypeAndKeys(variables, rows, columns, options) {
   const chosenKeys = variables.includes(options.series) ? [options.series] : null;
   if (!columns.time) return { type: "bar", keys: chosenKeys ?? columns.keys };
   const { keys, mayMixThings } = chosenKeys ? { keys: chosenKeys, mayMixThings: false } : findThingKeys(rows, columns);
-  const type = CHART_TYPES.some(([id]) => id === options.type)
-    ? options.type
-    : inferType(rows, columns, keys, mayMixThings);
+  const type = isChartType(options.type) ? options.type : inferType(rows, columns, keys, mayMixThings);
   return { type, keys: type === "bar" && mayMixThings ? columns.keys : keys };
 }
 

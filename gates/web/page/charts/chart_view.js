@@ -4,9 +4,10 @@ import { el, pluralize } from "../ui/dom.js";
 import { BarChart } from "./bar_chart.js";
 import { CHART_TYPES, planChart } from "./chart_model.js";
 import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
-import { nameRows } from "./row_names.js";
+import { nameRows, nameUnboundRow } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
 import { ValueFormat } from "./value_format.js";
+import { findYearStep } from "./years.js";
 
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -19,30 +20,33 @@ export class ChartView extends DrawingView {
   }
 
   draw(variables, rows) {
-    const { type, columns, keys, panels, itemCount, incompleteRowCount } = planChart(variables, rows, this.options);
+    const plan = planChart(variables, rows, this.options, this.sparql);
+    const { type, columns, keys, panels, itemCount, incompleteRowCount } = plan;
     const hasBars = type === "bar";
     this.showControls(
-      ["type", "Type", columns.time ? CHART_TYPES : []],
+      ["type", "Type", plan.hasTime ? CHART_TYPES : []],
       ["value", "Value", variableChoices(columns.numbers)],
       ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])],
     );
     this.prepareCharts(
-      type,
+      plan,
       panels.map(panel => this.describePanel(panel, panels)),
     );
     panels.forEach(({ items, variable }, panelIndex) => {
+      const nameColumns = { keys, time: hasBars && columns.time };
       const names = nameRows(
         items.map(({ row }) => row),
-        { keys, time: hasBars && columns.time },
+        nameColumns,
         this.textOf,
       );
       const namedItems = items.map((item, index) => ({
         ...item,
         iri: names[index].iri,
-        name: names[index].name || variable,
+        name: names[index].name || nameUnboundRow(item.row, nameColumns) || variable,
       }));
       this.charts[panelIndex].show(
         hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)),
+        type === "column" ? { barWidth: findYearStep(items[0].points.map(([year]) => year)) } : {},
       );
     });
     const limit = describeLimit(panels.flatMap(({ items }) => items).length, itemCount, hasBars ? "bars" : "series");
@@ -67,8 +71,8 @@ export class ChartView extends DrawingView {
   }
 
   /** Create a chart for each panel. While the panels stay the same, the charts keep their zoom and hidden series. */
-  prepareCharts(type, panels) {
-    const layoutKey = JSON.stringify([type, panels]);
+  prepareCharts({ type, hasYears }, panels) {
+    const layoutKey = JSON.stringify([type, hasYears, panels]);
     if (layoutKey === this.layoutKey) return;
     this.layoutKey = layoutKey;
     for (const chart of this.charts) chart.destroy();
@@ -82,6 +86,8 @@ export class ChartView extends DrawingView {
           unit: format.unit,
           limits: format.limits,
           isScatter: type === "point",
+          startAtZero: type === "column",
+          hasYears,
         }),
     );
     this.body.dataset.type = type;

@@ -9,27 +9,35 @@ const IDENTIFIER_WORDS = /^(id|floor|room|zone|sensor|device|channel|year|month|
 const VALUE_WORDS = /^(value|result|reading)$/;
 const COUNT_WORDS = /^(n|count)$/;
 
+/** Return the words of a name in lowercase. */
+export const listWords = name => (name.match(/[A-Z]?[a-z]+|[A-Z]+(?![a-z])/g) ?? []).map(word => word.toLowerCase());
+
 /** Return the last word of a variable's name in lowercase: "sensor" for madeBySensor or co2_sensor2. */
-export const lastWord = name => (name.match(/[A-Z]?[a-z]+|[A-Z]+(?![a-z])/g)?.at(-1) ?? "").toLowerCase();
+export const lastWord = name => listWords(name).at(-1) ?? "";
 
 export const countDistinct = (rows, variables) => new Set(rows.map(row => rowKey(row, variables))).size;
 
 /**
  * Sort variables by their role.
  *
+ * @param yearVariable A variable that counts as a time, whatever its datatype.
  * @returns `time`: the variable for a time axis, if any. `numbers`: all numeric variables except coordinates.
  *   `values`: the numbers that are measurements, the likeliest first. `keys`: the variables that say what was measured.
  *   `units`: the variables that hold units. `unitsByValue`: a map from a value's variable to that of its unit.
  */
-export function classifyColumns(variables, rows) {
+export function classifyColumns(variables, rows, yearVariable = null) {
   const samples = new Map(variables.map(name => [name, sampleBoundRows(rows, name)]));
   const holdsMostly = (name, test) =>
     2 * samples.get(name).filter(row => test(row[name])).length > samples.get(name).length;
   const candidates = variables.filter(
     name => samples.get(name).length > 0 && !isCoordinateVariable(name) && !holdsMostly(name, isShapeLiteral),
   );
-  const times = candidates.filter(name => holdsMostly(name, term => termToTimestamp(term) !== null));
-  const numbers = candidates.filter(name => holdsMostly(name, term => termToNumber(term) !== null));
+  const times = candidates.filter(
+    name => name === yearVariable || holdsMostly(name, term => termToTimestamp(term) !== null),
+  );
+  const numbers = candidates.filter(
+    name => name !== yearVariable && holdsMostly(name, term => termToNumber(term) !== null),
+  );
   const units = candidates.filter(name => !numbers.includes(name) && findUnitVariable([name], samples.get(name)));
   const measurements = numbers.filter(
     name =>

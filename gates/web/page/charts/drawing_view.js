@@ -13,8 +13,8 @@ const LABEL_REDRAW_INTERVAL_MS = 100;
 
 /** Base class for the contract in visualizations.js. A subclass implements `draw(variables, rows)`, which fills `body`. */
 export class DrawingView {
-  constructor(label, { isCompact = false, options = {}, onOptionsChange = () => {} } = {}) {
-    Object.assign(this, { label, isCompact, options, onOptionsChange });
+  constructor(label, { isCompact = false, options = {}, onOptionsChange = () => {}, sparql = "" } = {}) {
+    Object.assign(this, { label, isCompact, options, onOptionsChange, sparql });
     this.results = null;
     const change = ({ target }) => this.setOption(target.name, target.value);
     this.controls = el("div", { class: "drawing-options", hidden: true, on: { change } });

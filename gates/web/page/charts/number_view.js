@@ -6,7 +6,7 @@ import { formatNumber } from "../ui/format.js";
 import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
-import { nameRows } from "./row_names.js";
+import { nameRows, nameUnboundRow } from "./row_names.js";
 import { ValueFormat, chooseDecimals, renderLimitSign } from "./value_format.js";
 import { findExtent } from "./values.js";
 
@@ -78,14 +78,15 @@ export class NumberView extends DrawingView {
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {
-    const names = nameRows(rows, { keys: keys.filter(name => name !== variable), time }, this.textOf);
+    const nameColumns = { keys: keys.filter(name => name !== variable), time };
+    const names = nameRows(rows, nameColumns, this.textOf);
     const decimals = rows.length > 1 ? chooseDecimals(rows.map(row => termToNumber(row[variable]) ?? 0)) : null;
     return rows.map((row, index) => {
       const number = termToNumber(row[variable]);
       const format = new ValueFormat(this.options, this.textOf(row[unitsByValue.get(variable)]));
       return {
         iri: names[index].iri,
-        name: names[index].name || (values.length > 1 ? variable : ""),
+        name: names[index].name || nameUnboundRow(row, nameColumns) || (values.length > 1 ? variable : ""),
         text: number === null ? this.textOf(row[variable]) || NO_VALUE : format.formatNumber(number, decimals),
         unit: format.unit,
         limit: format.findExceededLimit(number),

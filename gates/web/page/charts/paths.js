@@ -47,13 +47,13 @@ export function buildPaths(plot, points, isStepped) {
 /**
  * Build uPlot's { fill } for the bars of one of several series, which stand side by side in each interval.
  *
- * @param barEnds Maps the time of each point to the end of its interval.
+ * @param findInterval Returns the [start, end] of the interval for the time of a point.
  */
-export function buildBars(plot, points, barEnds, seriesIndex, seriesCount) {
+export function buildBars(plot, points, findInterval, seriesIndex, seriesCount) {
   const fill = new Path2D();
   const zeroY = plot.valToPos(0, "y", true);
   for (const [time, value] of points) {
-    const [left, right] = [time, barEnds.get(time)].map(edge => plot.valToPos(edge, "x", true));
+    const [left, right] = findInterval(time).map(edge => plot.valToPos(edge, "x", true));
     const width = ((right - left) * BAR_GROUP_SHARE) / seriesCount;
     const x = (left + right) / 2 + (seriesIndex - seriesCount / 2) * width;
     const height = zeroY - plot.valToPos(value, "y", true);

@@ -47,3 +47,9 @@ export function nameRows(rows, { keys, time }, textOf) {
   }
   return entries.map(({ name, iri }) => ({ name, iri }));
 }
+
+/** Return a name such as "(no artist)" for a row to which `nameRows` gives none because a key is unbound, or else "". */
+export function nameUnboundRow(row, { keys, time }) {
+  const variable = [...keys, time].find(name => name && !plainValue(row[name]));
+  return variable ? `(no ${variable})` : "";
+}

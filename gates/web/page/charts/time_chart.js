@@ -4,7 +4,7 @@ import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime, formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { uPlot } from "../vendor/uplot.js";
-import { createAxes } from "./axes.js";
+import { YEAR_TICKS, createAxes, createBarTicks } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { Legend } from "./legend.js";
 import { buildBars, buildPaths, drawLimits, drawPartialBars, drawPartialLine, shadePeriods } from "./paths.js";
@@ -13,8 +13,9 @@ import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuant
 
 const MAX_READOUT_SERIES = 8;
 const MAX_POINTS_WITH_DOTS = 40;
-const MIN_TIME_SPAN_MS = 10;
-const SINGLE_TIME_MARGIN_MS = 30_000;
+// For each unit of time: the shortest axis, the axis on each side of a single time, and the text for a time.
+const MILLISECONDS = { minSpan: 10, margin: 30_000, format: formatDateTime };
+const YEARS = { minSpan: 1, margin: 1, format: year => String(Math.round(year)) };
 const BAND_OPACITY_PERCENT = 35;
 const HATCH_OPACITY_PERCENT = 60;
 const buildPlainPaths = uPlot.paths.linear(); // much faster than `buildPaths` for more points than pixels
@@ -32,11 +33,12 @@ export class TimeChart {
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
    *   With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
    *   `onZoom` is called with the [start, end] to which the user zooms, or with null. `limits` are those of a
-   *   ValueFormat.
+   *   ValueFormat. With `hasYears`, all times are numbers of years instead of milliseconds.
    */
   constructor(label, settings = {}) {
     const { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0, onZoom } = settings;
     Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs, onZoom });
+    this.timeUnit = settings.hasYears ? YEARS : MILLISECONDS;
     this.limits = settings.limits ?? [];
     this.series = [];
     this.details = {};
@@ -86,12 +88,20 @@ export class TimeChart {
    *   the visible part. `levels` are the texts for the values 0, 1, 2... `shadedPeriods`, each [start, end], are
    *   hatched. `emptyText` is shown if there are no points. With `barEnds`, a map from each point's time to the end
    *   of its interval, the points are drawn as bars. `barAxis` then has all `intervals` of the axis, each [start, end],
-   *   and `label`, which returns the { name, context } for a start.
+   *   and `label`, which returns the { name, context } for a start. With `barWidth`, each point is instead a bar of that
+   *   length of time, centered on the point.
    */
   show(series, details = {}) {
     this.details = details;
     this.series = series.map(
-      ({ name, id = name, points, isStepped = false, partialTimes = new Set(), describeTime = formatDateTime }) => ({
+      ({
+        name,
+        id = name,
+        points,
+        isStepped = false,
+        partialTimes = new Set(),
+        describeTime = this.timeUnit.format,
+      }) => ({
         partialTimes,
         describeTime,
         id,
@@ -105,6 +115,10 @@ export class TimeChart {
     this.legend.show(this.series);
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
     this.draw();
+  }
+
+  get hasBars() {
+    return Boolean(this.details.barEnds ?? this.details.barWidth);
   }
 
   draw() {
@@ -137,7 +151,7 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, Boolean(this.details.barEnds)]);
+    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, this.hasBars]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -151,7 +165,7 @@ export class TimeChart {
     const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
     const exceededLimits = this.limits.filter(({ value, direction }) => (direction > 0 ? max > value : min < value));
     const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
-    const formatRange = range => range.map(formatDateTime).join(" to ");
+    const formatRange = range => range.map(this.timeUnit.format).join(" to ");
     return (
       `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
       `${values}, from ${formatRange(this.dataRange)}` +
@@ -163,7 +177,7 @@ export class TimeChart {
 
   createPlotOptions() {
     const maxPointsWithDots = this.isCompact ? 1 : MAX_POINTS_WITH_DOTS;
-    const hasBars = Boolean(this.details.barEnds);
+    const { hasBars } = this;
     const hasDots = (_, index) =>
       !hasBars && (this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots);
     // Without a dot at its latest value, a line that has only just begun is hard to see.
@@ -198,10 +212,13 @@ export class TimeChart {
     return {
       ms: 1,
       series: [{}, ...series],
-      axes: createAxes(this.unit, this.details.levels, hasBars ? () => this.details.barAxis : null),
+      axes: createAxes(this.unit, this.details.levels, this.chooseTimeTicks()),
       padding: [10, 26, 0, 0],
       legend: { show: false },
-      scales: { x: { range: () => this.visibleRange() }, y: { range: findValueRange } },
+      scales: {
+        x: { time: this.timeUnit === MILLISECONDS, range: () => this.visibleRange() },
+        y: { range: findValueRange },
+      },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: {
         drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
@@ -212,39 +229,53 @@ export class TimeChart {
     };
   }
 
+  chooseTimeTicks() {
+    if (this.timeUnit === YEARS) return YEAR_TICKS;
+    return this.details.barEnds ? createBarTicks(() => this.details.barAxis) : {};
+  }
+
   buildSeriesPaths(plot, index, ...indexRange) {
     if (this.isScatter) return null;
     const series = this.visibleSeries[index - 1];
     const { isStepped, partialTimes } = series;
     const pointsAndGaps = partialTimes.size ? selectPoints(series, false) : series.pointsAndGaps;
-    if (this.details.barEnds) return this.buildSeriesBars(plot, pointsAndGaps, index - 1);
+    if (this.hasBars) return this.buildSeriesBars(plot, pointsAndGaps, index - 1);
     const isPlain = !isStepped && pointsAndGaps.every(point => point.length === 2 && !isGap(point));
     return isPlain ? buildPlainPaths(plot, index, ...indexRange) : buildPaths(plot, pointsAndGaps, isStepped);
   }
 
   buildSeriesBars(plot, pointsAndGaps, seriesIndex) {
     const points = pointsAndGaps.filter(point => !isGap(point));
-    return buildBars(plot, points, this.details.barEnds, seriesIndex, this.visibleSeries.length);
+    const { barEnds, barWidth } = this.details;
+    const findInterval = time => (barEnds ? [time, barEnds.get(time)] : [time - barWidth / 2, time + barWidth / 2]);
+    return buildBars(plot, points, findInterval, seriesIndex, this.visibleSeries.length);
   }
 
   drawPartialPoints(plot, backgroundColor) {
     for (const [index, series] of this.visibleSeries.entries()) {
       if (series.partialTimes.size === 0) continue;
       const [points, color] = [selectPoints(series, true), resolveColor(series.color)];
-      if (this.details.barEnds) drawPartialBars(plot, this.buildSeriesBars(plot, points, index), color);
+      if (this.hasBars) drawPartialBars(plot, this.buildSeriesBars(plot, points, index), color);
       else drawPartialLine(plot, points, color, backgroundColor);
     }
   }
 
+  /** Return the range of the data, with room for centered bars. */
+  fullRange() {
+    const margin = (this.details.barWidth ?? 0) / 2;
+    return [this.dataRange[0] - margin, this.dataRange[1] + margin];
+  }
+
   visibleRange() {
-    const [start, end] = this.dataRange;
+    const [start, end] = this.fullRange();
+    const { minSpan, margin } = this.timeUnit;
     if (this.zoomRange) return this.zoomRange;
     if (end - start < this.minSpanMs) return [end - this.minSpanMs, end];
-    return end - start < MIN_TIME_SPAN_MS ? [start - SINGLE_TIME_MARGIN_MS, end + SINGLE_TIME_MARGIN_MS] : [start, end];
+    return end - start < minSpan ? [start - margin, end + margin] : [start, end];
   }
 
   zoomTo(range) {
-    if (range && range[1] - range[0] < MIN_TIME_SPAN_MS) return;
+    if (range && range[1] - range[0] < this.timeUnit.minSpan) return;
     if (range === this.zoomRange) return;
     this.zoomRange = range;
     this.draw();
@@ -259,7 +290,7 @@ export class TimeChart {
 
   /** Scale the visible range by `factor` and shift it by a fraction of its length, without leaving the data. */
   moveRange(factor, shift) {
-    const [[start, end], [first, last]] = [this.visibleRange(), this.dataRange];
+    const [[start, end], [first, last]] = [this.visibleRange(), this.fullRange()];
     const span = (end - start) * factor;
     const newStart = Math.max(first, Math.min(last - span, (start + end - span) / 2 + shift * span));
     this.zoomTo(span >= last - first ? null : [newStart, newStart + span]);

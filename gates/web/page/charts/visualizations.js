@@ -2,7 +2,8 @@
 //
 // - `accepts(variables, sampleRows)`: whether it can draw such results.
 // - `requirement`: a sentence that says which results it can draw.
-// - `create(label, { isCompact, options, onOptionsChange })`: returns { element, show(variables, rows), destroy() }.
+// - `create(label, { isCompact, options, onOptionsChange, sparql })`: returns
+//   { element, show(variables, rows), destroy() }.
 //
 // `show` always gets all current rows, and the drawing depends on nothing that was shown before. So a drawing cannot
 // keep deleted data. `element` fills its parent. `options` holds the user's choices as strings, for links and tiles;

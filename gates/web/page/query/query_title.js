@@ -21,9 +21,18 @@ function findClassName(tokens) {
   return name?.replaceAll("_", " ");
 }
 
+/** List the columns of the results, without the variables that expressions only read. */
 function listVariables(tokens) {
   const start = tokens.findIndex(token => upperText(token) === "SELECT");
-  const end = tokens.findIndex((token, index) => index > start && (token.text === "{" || upperText(token) === "WHERE"));
-  const projection = start < 0 ? [] : tokens.slice(start, end < 0 ? undefined : end);
-  return [...new Set(projection.filter(({ kind }) => kind === "variable").map(({ text }) => text.slice(1)))].join(", ");
+  const names = new Set();
+  let depth = 0;
+  for (let index = start + 1; start >= 0 && index < tokens.length; index += 1) {
+    const { kind, text } = tokens[index];
+    if (text === "{" && depth === 0) break;
+    if (text === "(") depth += 1;
+    if (text === ")") depth -= 1;
+    const isColumn = depth === 0 || (depth === 1 && upperText(tokens[index - 1]) === "AS");
+    if (kind === "variable" && isColumn) names.add(text.slice(1));
+  }
+  return [...names].join(", ");
 }

@@ -126,6 +126,7 @@ export class ResultsDisplay {
       isCompact: this.isCompact,
       options: this.options,
       onOptionsChange,
+      sparql: this.results.sparql ?? "",
     });
     this.canvas.replaceChildren(visualization.element);
     return visualization;
