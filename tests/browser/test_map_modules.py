@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import random
 from itertools import combinations
 
@@ -14,6 +15,7 @@ EPSG = "http://www.opengis.net/def/crs/EPSG/0/"
 RING = [[0, 0], [4, 0], [4, 4], [0, 0]]
 HOLE = [[2, 1], [3, 1], [3, 2], [2, 1]]
 NO_SHAPE = {"points": [], "lines": [], "polygons": [], "system": None}
+SPACING = [40, 27]
 PARSE = """(() => { try { return it[arguments[0]](arguments[1]) }
     catch (error) { if (error instanceof it.ShapeError) return null; throw error } })()"""
 
@@ -69,21 +71,102 @@ def test_marker_of_a_concave_polygon_lies_within_it(call):
     assert 3.5 < max(abs(x - 4.5), abs(y - 4.5)) < 4.5
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_clusters_keep_apart_and_each_urgent_place_is_next_to_an_urgent_seed(call, seed):
+def scatter_places(generator):
+    """Return towns of different sizes among single places. Some positions are equal, or on the edges of cells."""
+    origin = generator.choice([0, -1000, 2**32])  # the last is at the highest zoom
+    digits = generator.choice([-1, 0, 9])
+    places = []
+    for count in [150, 60, 20] + [1] * 70:
+        x, y = generator.uniform(-300, 300), generator.uniform(-200, 200)
+        spread = generator.uniform(3, 40)
+        for _ in range(count):
+            place = {"id": len(places), "urgent": False}
+            place["x"] = origin + round(generator.gauss(x, spread), digits)
+            place["y"] = origin + round(generator.gauss(y, spread), digits)
+            if generator.random() < 0.7:
+                place |= {"level": 0.5, "urgent": generator.random() < 0.05}
+            places.append(place)
+    return places
+
+
+def cluster_places(call, places):
+    expression = "it.clusterPlaces(JSON.parse(arguments[0]), arguments[1], ({ urgent }) => urgent)"
+    return json.loads(call("map/clusters", f"JSON.stringify({expression})", json.dumps(places), SPACING))
+
+
+def position(place):
+    return place["x"], place["y"]
+
+
+def touch(a, b):
+    return abs(a["x"] - b["x"]) < SPACING[0] and abs(a["y"] - b["y"]) < SPACING[1]
+
+
+def rank(place):
+    return 0 if place["urgent"] else 1 if "level" in place else 2
+
+
+def describe_clusters(clusters):
+    return [(position(cluster["seed"]), {place["id"] for place in cluster["places"]}) for cluster in clusters]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("seed", range(12))
+def test_each_place_joins_the_nearest_marker_whatever_the_order(call, seed):
     generator = random.Random(seed)
-    places = [
-        {"id": index, "x": generator.gauss(0, 150), "y": generator.gauss(0, 90), "urgent": generator.random() < 0.1}
-        for index in range(400)
-    ]
-    clusters = call("map/clusters", "it.clusterPlaces(arguments[0], [40, 27], ({ urgent }) => urgent)", places)
+    places = scatter_places(generator)
 
-    def touch(a, b):
-        return abs(a["x"] - b["x"]) < 40 and abs(a["y"] - b["y"]) < 27
+    clusters = cluster_places(call, places)
 
-    assert sorted(place["id"] for cluster in clusters for place in cluster["places"]) == list(range(400))
-    assert not any(touch(a["seed"], b["seed"]) for a, b in combinations(clusters, 2))
+    seeds = [cluster["seed"] for cluster in clusters]
+    assert sorted(place["id"] for cluster in clusters for place in cluster["places"]) == list(range(len(places)))
+    assert not any(touch(a, b) for a, b in combinations(seeds, 2))
     for cluster in clusters:
         assert cluster["seed"] in cluster["places"]
         for place in cluster["places"]:
-            assert not place["urgent"] or (cluster["seed"]["urgent"] and touch(place, cluster["seed"]))
+            candidates = [position(other) for other in seeds if touch(other, place) and rank(other) <= rank(place)]
+            assert position(cluster["seed"]) in candidates
+            distances = [math.dist(position(place), candidate) for candidate in candidates]
+            assert math.dist(position(place), position(cluster["seed"])) == pytest.approx(min(distances))
+    generator.shuffle(places)
+    assert describe_clusters(cluster_places(call, places)) == describe_clusters(clusters)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("seed", range(8))
+def test_marker_stands_in_the_town_and_not_on_the_places_around_it(call, seed):
+    generator = random.Random(seed)
+    town = (generator.uniform(-50, 50), generator.uniform(-50, 50))
+    places = [
+        {"x": generator.gauss(town[0], spread), "y": generator.gauss(town[1], spread)}
+        for spread in [3] * 200 + [40] * 100
+    ]
+    largest = max(cluster_places(call, places), key=lambda cluster: len(cluster["places"]))
+    assert len(largest["places"]) >= 200
+    assert math.dist(position(largest["seed"]), town) < 5
+
+
+@pytest.mark.quick
+def test_urgent_place_leaves_distant_markers_where_they_are(call):
+    street = [{"id": index, "x": 21 * index, "y": 0, "level": 0.5} for index in range(100)]
+    before = describe_clusters(cluster_places(call, street))
+    for index in range(8):
+        places = [{**place, "urgent": place["id"] == index} for place in street]
+        assert describe_clusters(cluster_places(call, places))[-20:] == before[-20:]
+
+
+@pytest.mark.quick
+def test_painted_pixel_has_the_color_of_the_nearest_dot_of_the_highest_rank(call):
+    generator = random.Random(1)
+    dots = [[generator.randint(-2, 31), generator.randint(-2, 21), index % 3, index] for index in range(40)]
+    paint = """(raster => {
+        for (const dot of arguments) raster.add(...dot);
+        return [...raster.finish(arguments.map((_, index) => [index, 0, 0])).data];
+    })(new it.DotRaster(30, 20, 2.5))"""
+    expected = []
+    for y in range(20):
+        for x in range(30):
+            claims = [(dot[2], -math.dist((x, y), dot[:2]), dot[3]) for dot in dots if math.dist((x, y), dot[:2]) < 2.5]
+            expected += [max(claims)[2], 0, 0, 255] if claims else [0, 0, 0, 0]
+    assert call("map/dot_raster", paint, *dots) == expected
+    assert call("map/dot_raster", paint, *reversed(dots)) == expected
