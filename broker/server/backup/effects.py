@@ -27,6 +27,7 @@ from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.connectors.events import QueryResultsChange, term_text
+from triplewire.gates.connectors.names import list_configured_connectors
 from triplewire.gates.connectors.outputs.body import WebhookBodyTemplate, compile_body_templates
 from triplewire.gates.connectors.outputs.placeholders import TemplateParser
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
@@ -52,7 +53,8 @@ def describe_effects(source: Path, at: PointInTime, config: Config) -> Iterator[
         return
     yield f"this undoes all updates after record {state.sequence}, also the readings and alarms since then"
     yield "to take back one update and keep the later ones, use `triplewire undo` on the running broker instead"
-    outputs = {name: output for name, output in config.outputs.items() if output.kind is not None}
+    connectors = list_configured_connectors(config)
+    outputs = {name.name: each for name, each in connectors.items() if isinstance(each, OutputConfig)}
     if outputs:
         yield from _describe_outputs(source, state, config, outputs)
     known_names = {output.state_name or name for name, output in outputs.items()}

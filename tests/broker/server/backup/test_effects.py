@@ -29,3 +29,13 @@ def test_warning_has_the_messages_that_each_output_will_send(tmp_path):
     assert [message.rpartition("=")[2] for message in messages[3:]] == ["urn:freezer", "urn:attic"]
     assert any("broken" in line for line in lines)
     assert not list(describe_effects(tmp_path, 2, config))
+
+
+def test_graph_of_an_output_can_have_a_prefix(tmp_path):
+    with closing(embedded(data=str(tmp_path))) as store:
+        store.apply_update(Update("INSERT DATA { GRAPH <http://example.org/site> { <urn:attic> <urn:alarm> 1 } }"))
+        store.apply_update(Update("CLEAR ALL"))
+    output = {"url": "http://127.0.0.1/pager", "query": "SELECT ?s { ?s ?p ?o }", "default_graphs": ["ex:site"]}
+    sparql = {"prefixes": {"ex": "http://example.org/"}}
+    config = build_section(Config, {"outputs": {"pager": output}, "sparql": sparql})
+    assert "urn:attic" in list(describe_effects(tmp_path, 1, config))[-1]
