@@ -41,6 +41,13 @@ os.environ[mistakes.PATH_VARIABLE] = f"{tempfile.gettempdir()}/triplewire-mistak
 mistakes.record_mistakes()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _keep_state_out_of_the_home_folder(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def _fail_on_noticed_mistakes():
     """Fail a test in which a broker has corrected a wrong change, because the results alone would hide that."""

@@ -79,9 +79,12 @@ class ImportRecorder:
                 self._record.record_run()
 
     def _open(self, parts: NQuadsPartFiles, history: str | None, graph: str | None) -> ImportRecord | None:
-        self._record = ImportLog(os.environ).open_record(parts, self._origin, self._destination, history, graph)
+        log = ImportLog(os.environ)
+        has_earlier_imports = bool(log.list_records())
+        self._record = log.open_record(parts, self._origin, self._destination, history, graph)
         if self._record is None:
-            print("note: the parts are remote or too large to be kept for `triplewire import undo`", file=sys.stderr)
+            subject = "neither this import nor the earlier ones can" if has_earlier_imports else "this import cannot"
+            print(f"note: the parts are remote or too large to be kept, so {subject} be undone", file=sys.stderr)
         return self._record
 
     def _warn(self, record: ImportRecord, leaves_behind: Callable[[ImportRecord], bool]) -> None:
@@ -118,5 +121,5 @@ def _report_failure() -> Iterator[None]:
         yield
     except ConnectionLost:
         raise
-    except (ClientError, OSError, SyntaxError, ValueError) as error:
+    except (ClientError, OSError, SyntaxError, ValueError, RuntimeError) as error:  # the last: there is no home folder
         print(f"note: this import is not recorded for `triplewire import undo`: {error}", file=sys.stderr)

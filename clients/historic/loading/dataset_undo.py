@@ -92,8 +92,8 @@ def undo_import(
             owned -= _hand_over_shared_lines(record, owned, other, lookup)
 
     def delete(lines: Sequence[bytes]) -> None:
-        for update in build_insert_updates(lines):
-            send = partial(client.update, update.decode().replace("INSERT", "DELETE", 1))
+        for update in build_insert_updates(lines, operation=b"DELETE"):
+            send = partial(client.update, update.decode())
             send_with_retries(send, retry_timeout_s, lambda: "run the same command again")
 
     return _Remover(owned, lookup, delete).remove_readings(record)

@@ -205,6 +205,7 @@ class ImportLog:
         now_ns = max([time.time_ns(), *(record.last_run_ns + 1 for record in records)])
         record = next((record for record in records if record.folder == folder), None)
         if record is None:
+            self._folder.mkdir(mode=0o700, exist_ok=True)
             _make_room(records, size)
             _copy_parts(parts, folder / "parts")
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)

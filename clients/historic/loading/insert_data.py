@@ -55,10 +55,12 @@ class UnloadableLineError(ValueError):
         self.line_index = line_index
 
 
-def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:
+def build_insert_updates(
+    lines: Sequence[bytes], default_graph: str | None = None, *, operation: bytes = b"INSERT"
+) -> list[bytes]:
     """Convert N-Quads lines to INSERT DATA updates: one per graph, or a single one if the graphs are small.
 
-    Triples without a graph go into `default_graph`.
+    Triples without a graph go into `default_graph`. With the `operation` DELETE, the updates remove the quads.
 
     Raises:
         UnloadableLineError: A line is invalid or has a blank node.
@@ -68,7 +70,7 @@ def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = Non
     blocks = [_build_graph_block(graph, triples) for graph, triples in triples_by_graph.items()]
     if len(triples_by_graph) > 1 and len(lines) < _MIN_LINES_PER_REQUEST * len(triples_by_graph):
         blocks = [b"".join(blocks)]
-    return [b"INSERT DATA {\n" + block + b"}" for block in blocks]
+    return [operation + b" DATA {\n" + block + b"}" for block in blocks]
 
 
 def _group_by_graph(lines: Iterable[bytes], default_graph_term: bytes) -> dict[bytes, list[bytes]]:

@@ -19,7 +19,7 @@ from triplewire.clients.historic.sources.utc_offsets import (
     GMT_OFFSET_REGEX,
     OFFSET_NAME_REGEX,
     find_offset_in_label,
-    parse_offset,
+    normalize_stated_offset,
 )
 
 from .corrections import DraftCorrections
@@ -398,8 +398,11 @@ def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTi
         cells = set(filter(None, sheet.column_cells(index)))
         if index in times.indexes or not cells:
             continue
-        if OFFSET_NAME_REGEX.fullmatch(name) and all(parse_offset(cell, name) for cell in cells):
-            names = {cell: parse_offset(cell, name) for cell in sorted(set(filter(None, sheet.scan_column(index))))}
+        if OFFSET_NAME_REGEX.fullmatch(name) and all(normalize_stated_offset(cell, name) for cell in cells):
+            names = {
+                cell: normalize_stated_offset(cell, name)
+                for cell in sorted(set(filter(None, sheet.scan_column(index))))
+            }
             return replace(times, zone_column=index, zone_names=tuple(names.items()))
         is_named_zone = _TIME_ZONE_HEADER_REGEX.match(name) and all(map(_ANY_ZONE_ABBREVIATION_REGEX.fullmatch, cells))
         if is_named_zone or all(map(_parse_zone_cell, cells)):

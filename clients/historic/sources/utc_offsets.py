@@ -22,7 +22,7 @@ _MAX_OFFSET_S: Final = 14 * 3600
 _OFFSET_STEP_S: Final = 900
 
 
-def parse_offset(text: str, name: str = "") -> str:
+def normalize_stated_offset(text: str, name: str = "") -> str:
     """Convert an offset such as `UTC+5:30` or `-4` to the form `+05:30`, or to `UTC`. Return "" for any other text.
 
     `name` is the name of the field, which may have the unit of a number. A number without a unit counts hours, or
@@ -49,7 +49,7 @@ def parse_offset(text: str, name: str = "") -> str:
 def find_offset_in_label(text: str) -> str | None:
     """Return the offset in a label such as `Time, GMT-04:00`, "" if that is invalid, or None if the label has none."""
     match = GMT_OFFSET_REGEX.search(text)
-    return match and parse_offset(match[0])
+    return match and normalize_stated_offset(match[0])
 
 
 def find_offsets_above_table(records: Sequence[list[str]], column_names: Sequence[str]) -> tuple[str, dict[str, str]]:
@@ -75,12 +75,12 @@ def _list_offsets(records: Sequence[list[str]], name_regex: re.Pattern[str]) -> 
         if len(filled) == 1 and (match := _NAME_AND_VALUE_REGEX.fullmatch(filled[0])):
             filled = list(match.groups())
         if len(filled) == 2 and name_regex.fullmatch(filled[0]):
-            yield "", {"": parse_offset(filled[1], filled[0])}
+            yield "", {"": normalize_stated_offset(filled[1], filled[0])}
         for index, name in enumerate(record):
             if name_regex.fullmatch(name):
                 offsets = {}
                 for row in records[number + 1 :]:
                     if len(row) != len(record) or not re.search("[0-9]|^(?:UTC|GMT)$", row[index]):
                         break
-                    offsets[row[0]] = parse_offset(row[index], name)
+                    offsets[row[0]] = normalize_stated_offset(row[index], name)
                 yield record[0], offsets

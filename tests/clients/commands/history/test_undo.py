@@ -257,6 +257,16 @@ def test_undo_keeps_what_a_later_file_has_stated_until_that_is_undone_too(site):
     assert remaining == site.compute_result([("c", "utc")])
 
 
+def test_log_is_private_and_not_required(site, monkeypatch):
+    assert site.run("c.csv", "--mapping", "utc.toml", "--no-spark", "--out", "parts") == 0
+    assert Path("state/triplewire/imports").stat().st_mode & 0o077 == 0
+
+    site.clear()
+    monkeypatch.setenv("XDG_STATE_HOME", str(Path("c.csv").absolute()))
+    assert site.run("parts", "parts", "--restart") == 0
+    assert site.client.ask("ASK { ?s ?p ?o }")
+
+
 def test_log_forgets_the_oldest_imports(site, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.loading.import_log.MAX_RECORDS", 2)
     site.import_file("a", "bare")

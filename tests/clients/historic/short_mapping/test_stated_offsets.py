@@ -6,7 +6,7 @@ import pytest
 from support.drafts import list_readings, preview_draft
 
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
-from triplewire.clients.historic.sources.utc_offsets import parse_offset
+from triplewire.clients.historic.sources.utc_offsets import normalize_stated_offset
 
 # New York's clocks skip this time.
 TABLE = "time,t\n2024-03-10T02:00,1\n"
@@ -67,4 +67,4 @@ def test_each_file_of_a_folder_gets_its_own_offset(tmp_path):
 
 @pytest.mark.parametrize("text", ["", "-300", "15", "UTC+1.1", "86400", "Europe/Berlin", "+25:00"])
 def test_ambiguous_or_impossible_offset_is_not_used(text):
-    assert parse_offset(text, "utc_offset") == ""
+    assert normalize_stated_offset(text, "utc_offset") == ""
