@@ -10,7 +10,6 @@ import shutil
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime, timedelta
 from random import Random
-from statistics import median
 from urllib.parse import urlencode
 
 import pytest
@@ -28,7 +27,7 @@ METER_COUNT, DAY_COUNT, DAY_S = 22, 24, 86_400
 FIRST_DAY = datetime(2020, 1, 1, tzinfo=UTC)
 # By name, the first day, the number of days, and the interval. The single day has full margins.
 RANGES = {"a day": (15, 1, "1h"), "all days": (0, DAY_COUNT, "1d")}
-MIN_ROUND_MS, ROUND_COUNT = 150, 5
+MIN_ROUND_MS, ROUND_COUNT = 100, 15
 
 
 def count_sunshine(time_s, _rng):
@@ -45,8 +44,9 @@ def count_rain(time_s, _rng):
 WITHOUT_FALLS = {
     "total": lambda time_s, _: 9_000_000 + time_s // 10,
     "total that rises twice a day": lambda time_s, _: 9_000_000 + time_s // 43_000,
-    "idle total": lambda *_: 9_000_000,
 }
+# A past day of an idle meter may lie within a dropout, so the read searches back to the meter's last change.
+IDLE = {"idle total": lambda *_: 9_000_000}
 WITH_FALLS = {
     "daily yield": count_sunshine,
     "daily use": lambda time_s, _: 1 + time_s % DAY_S // 10,
@@ -54,6 +54,7 @@ WITH_FALLS = {
     "total that jitters": lambda time_s, rng: 9_000_000 + time_s // 30 + rng.randrange(-40, 40),
     "total with zeros": lambda time_s, rng: 0 if rng.random() < 0.02 else 9_000_000 + time_s // 10,
 }
+METERS = WITHOUT_FALLS | IDLE | WITH_FALLS
 
 
 def write_meters(directory, read_meter, step_s):
@@ -71,7 +72,7 @@ def write_meters(directory, read_meter, step_s):
 
 
 def measure_read_ms(brokers, first_day, day_count, every):
-    """Return the CPU time of each broker for the request that a tile sends."""
+    """Return the least CPU time of each broker for the request that a tile sends. Other work only adds to it."""
     start = FIRST_DAY + timedelta(days=first_day)
     parameters = {"aggregates": "increase", "fill": "previous", "max_hold": "1ms", "every": every}
     parameters |= {"from": start.isoformat(), "to": (start + timedelta(days=day_count)).isoformat()}
@@ -84,14 +85,14 @@ def measure_read_ms(brokers, first_day, day_count, every):
         assert len(json.loads(broker.get(path))["results"]["bindings"]) >= METER_COUNT * day_count
     count = 1 + int(MIN_ROUND_MS / measure(brokers[0], 1))
     rounds = [[measure(broker, count) for broker in brokers] for _ in range(ROUND_COUNT)]
-    return list(map(median, zip(*rounds, strict=True)))
+    return list(map(min, zip(*rounds, strict=True)))
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("step_s", [900, 30])
-@pytest.mark.parametrize("meter", [*WITHOUT_FALLS, *WITH_FALLS])
+@pytest.mark.parametrize("meter", METERS)
 def test_cost_of_increase(tmp_path, meter, step_s):
-    write_meters(tmp_path / "data", (WITHOUT_FALLS | WITH_FALLS)[meter], step_s)
+    write_meters(tmp_path / "data", METERS[meter], step_s)
     with ExitStack() as stack:
         brokers = []
         for name, executable in list_executables().items():

@@ -6,8 +6,8 @@ Theory of operation
 A rise is use. Brief spikes, and readings halfway down a fall, are ignored first (`meter_window`). Each remaining fall
 from a *level* is then one of these:
 
-- A *dropout*, if the meter returns to the level, and either is a lifetime total or does not count its way back,
-  but jumps or wavers. The readings in between are ignored.
+- A *dropout*, if the meter returns to the level with a jump or after wavering, instead of counting its way back. A
+  lifetime total need only return promptly. The readings in between are ignored.
 - A *reset*, if the fall is deep. The new reading is the use since then. But a reading that is far too high for that is
   the start of a used meter, and counts as nothing.
 - Otherwise a *correction*, which counts as negative use.
@@ -22,6 +22,7 @@ which a dropout can reach the range, each with all the readings that it depends 
 
 **The cost is bounded by the reach of a dropout.** Even a range without a fall may lie within a dropout, so each read
 searches that far back for a greater reading. That is why the reach is limited in readings, and not only in time.
+A meter that stands still is the exception: SQL searches back to its last change, however old that is.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ _MAX_SLOW_DROPOUT_READINGS = 200
 # A jump makes up at least this share of the fall in one step.
 _MIN_JUMP_SHARE = 0.25
 # A jump is more than this many usual rises if the meter returns soon, and otherwise an impossible number of them.
+# Without any rise to compare with, the share suffices, unless the meter is known to restart.
 _JUMP_RISES, _IMPOSSIBLE_RISES = 2, 50
 _SOON_US_BY_RESTARTS = {True: MAX_BLIP_US, None: 12 * HOUR_US, False: math.inf}
 # A sag is a further fall by at least this share of the whole depth, and by less than half of the reading.

@@ -195,14 +195,14 @@ class MarginReader:
         is_sparse = len(window.numbers) >= _MIN_READINGS_PER_SPARSE_RUN * len(window.runs.numbers)
         if is_sparse:
             window = window.without_repetitions()
-        reading_count = _CHANGES_PER_MARGIN
+        reading_count = 4 * _MIN_MARGIN_READINGS
         while not window.has_oldest and lacks_earlier(window):
             if is_sparse and (changes := self._list_changes(window, 0, -_CHANGES_MARGIN_US)):
                 window = window.with_earlier(changes[::-1])
             else:
                 window = self._add_earlier(window, reading_count, skips=_is_long_run(window.numbers, 2))
                 reading_count *= 2
-        reading_count = _CHANGES_PER_MARGIN
+        reading_count = 4 * _MIN_MARGIN_READINGS
         while not window.has_newest and lacks_later(window):
             if is_sparse and (changes := self._list_changes(window, -1, _CHANGES_MARGIN_US)):
                 window = window.with_later(changes)

@@ -20,19 +20,12 @@ QUOTED_NUMBERS_END = '":'
 _NUMBER_SQL = f"coalesce(number, CASE WHEN text < '{QUOTED_NUMBERS_END}' THEN parse_quoted_number(text) END)"
 _READINGS_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading NOT NULL ORDER BY time"
 _CHANGES_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading != ? ORDER BY time"
-_LAST_NONZERO_SQL = f"""
-SELECT time, {_NUMBER_SQL} AS reading FROM merged_points WHERE series = :series AND time < :end AND reading != 0
-"""  # noqa: S608 - only constants are inserted
-_GREATEST_SQL = f"SELECT max(reading), min(time) FROM ({_LAST_NONZERO_SQL} ORDER BY time DESC LIMIT :count)"  # noqa: S608
-_GREATER_SINCE_SQL = f"""
-SELECT 1 FROM (
-    {_LAST_NONZERO_SQL} AND time >= coalesce((
-        SELECT time FROM merged_points WHERE series = :series AND time < :since AND {_NUMBER_SQL} NOT NULL
-        ORDER BY time DESC LIMIT 1
-    ), :since)
-    ORDER BY time DESC LIMIT :count
-) WHERE reading > :number LIMIT 1
-"""  # noqa: S608
+_EARLIER_TIME_SQL = (
+    "SELECT time FROM merged_points WHERE series = ? AND time < ? AND {} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
+)
+_NTH_LAST_NONZERO_SQL = _EARLIER_TIME_SQL.format(f"{_NUMBER_SQL} != 0")
+_NTH_LAST_READING_SQL = _EARLIER_TIME_SQL.format(f"{_NUMBER_SQL} NOT NULL")
+_GREATER_SQL = f"SELECT 1 {IN_RANGE_SQL} AND {_NUMBER_SQL} > ? ORDER BY time DESC LIMIT 1"
 # From a reading, these hop to the nearest one with another number, until they have passed the time `until`. Each row
 # has the time and the number of that reading, and the time of its neighbor on the near side of the change.
 _HOPS_SQL = f"""
@@ -98,21 +91,22 @@ class NumberReader:
     def may_follow_greater(self, series_id: int, reading: Reading, since_us: int, counts: tuple[int, int]) -> bool:
         """Return False only if no reading shortly before `reading` has a greater number.
 
-        The search ends with the last reading before `since_us`. `counts` has the least and the greatest number of
-        readings other than zero that it covers regardless of that time.
+        The search covers the first of `counts` in readings other than zero. It then continues to the last reading
+        before `since_us`, but may end at the second count.
         """
         end_us, limit = reading
         if limit < 0 or any(number > limit for _, number in self._list_unmerged(series_id, MIN_TIME_US, end_us)):
             return True
         min_count, max_count = counts
-        arguments = {"series": series_id, "since": since_us, "end": end_us, "count": min_count, "number": limit}
-        [(greatest, oldest_us)] = self._execute(_GREATEST_SQL, arguments).fetchall()
-        if greatest is None:
-            return False
-        if greatest > limit or oldest_us < since_us:
-            return bool(greatest > limit)
-        arguments |= {"end": oldest_us, "count": max_count - min_count}
-        return bool(self._execute(_GREATER_SINCE_SQL, arguments).fetchall())
+        start_us = self._find_time(_NTH_LAST_NONZERO_SQL, series_id, end_us, min_count)
+        if start_us >= since_us:
+            # Counting costs as much as searching, so it pays only if `max_count` is likely to end the search.
+            is_dense = (end_us - start_us) * max_count < (end_us - since_us) * min_count
+            if is_dense:
+                start_us = self._find_time(_NTH_LAST_NONZERO_SQL, series_id, start_us, max_count - min_count)
+            if not is_dense or start_us < since_us:
+                start_us = self._find_time(_NTH_LAST_READING_SQL, series_id, since_us, 1)
+        return bool(self._execute(_GREATER_SQL, (series_id, start_us, end_us, limit)).fetchall())
 
     def find_change_before(self, series_id: int, reading: Reading) -> Reading | None:
         """Return the newest reading before `reading` that has another number, if there is one."""
@@ -153,6 +147,11 @@ class NumberReader:
         if any(parse_quoted_number(point[3]) is not None for point in points):
             return True
         return bool(self._execute(f"{_QUOTED_SQL} LIMIT 1", (series_id, start_us, end_us)).fetchall())
+
+    def _find_time(self, sql: str, series_id: int, end_us: int, count: int) -> int:
+        """Return the time of the reading that is `count` places before `end_us`, or the earliest possible time."""
+        rows = self._execute(sql, (series_id, end_us, count)).fetchall()
+        return int(rows[0][0]) if rows else MIN_TIME_US
 
     def _list_unmerged(self, series_id: int, start_us: int, end_us: int) -> list[Reading]:
         points = self._points.list_unmerged(series_id, start_us, end_us)

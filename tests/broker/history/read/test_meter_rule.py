@@ -19,11 +19,11 @@ SERIES = 1
 
 
 @contextmanager
-def open_reader(readings, merged_count):
-    """Provide a reader of readings, of which the later ones are unmerged. Each seventh is a string, after a word."""
+def open_reader(readings, merged_count, *, has_strings=False):
+    """Provide a reader of readings, of which the later ones are unmerged. A string comes after a word."""
     points = []
     for index, (time_us, number) in enumerate(readings):
-        if index % 7:
+        if index % 7 or not has_strings:
             points.append((time_us, 1, float(number), None))
         else:
             points += [(time_us - 1, 1, None, '"unavailable"'), (time_us, 1, None, f'"{number}"')]
@@ -79,7 +79,8 @@ def check_ranges(seed, monkeypatch):
     changes = [index for index in range(1, len(readings)) if abs(readings[index][1] - readings[index - 1][1]) > 8]
     starts = rng.choices(range(len(expected)), k=10) + [index - rng.randrange(4) for index in changes[:: 1 + seed % 5]]
     ranges = [(start, rng.choice([1, 2, 24, 300])) for start in starts if 0 <= start < len(expected)]
-    with open_reader(readings, rng.choice([2 * len(readings), rng.randrange(len(readings))])) as reader:
+    merged_count = rng.choice([2 * len(readings), rng.randrange(len(readings))])
+    with open_reader(readings, merged_count, has_strings=seed % 3 == 0) as reader:
         for start, length in [(0, len(expected)), *rng.sample(ranges, min(len(ranges), 25))]:
             part = expected[start : start + length]
             steps = list_steps(reader, readings[start][0], part[-1][0], **options)
@@ -115,8 +116,9 @@ LIMITS = {
 
 
 @pytest.mark.parametrize(("numbers", "restarts", "use"), LIMITS.values(), ids=LIMITS)
-def test_range_without_a_fall_sees_a_dropout_within_reach(numbers, restarts, use):
+@pytest.mark.parametrize("has_strings", [False, True])
+def test_range_without_a_fall_sees_a_dropout_within_reach(numbers, restarts, use, has_strings):
     readings = [(index * HOUR_US // 60, number) for index, number in enumerate(numbers)]
-    with open_reader(readings, 2 * len(readings)) as reader:
+    with open_reader(readings, 2 * len(readings), has_strings=has_strings) as reader:
         [step] = list_steps(reader, readings[-2][0], readings[-1][0], restarts=restarts, fill=False)
     assert step[1] == use
