@@ -196,7 +196,8 @@ def _invoke_command(arguments: list[str]) -> object:
 
 
 def _describe_refusal(error: BrokerRefused) -> str:
-    if error.status == HTTP_UNAUTHORIZED and "triplewire register" not in error.description:
+    has_named_identity = error.code == "not_authorized_identity"
+    if error.status == HTTP_UNAUTHORIZED and not has_named_identity and "triplewire register" not in error.description:
         return f"{error}{_LOGIN_HINT}"
     starts_with_code = error.description.lower().startswith(f"{error.code}:")
     return error.description if starts_with_code else str(error)

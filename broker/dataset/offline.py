@@ -64,6 +64,11 @@ class OfflineRdfLoader:
         """The dataset's store, which the caller must only read."""
         return self._dataset.store
 
+    @property
+    def quad_count(self) -> int:
+        """The number of quads in the dataset."""
+        return len(self._dataset.store)
+
     def load(
         self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None, *, may_have_markers: bool = True
     ) -> None:

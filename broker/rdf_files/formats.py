@@ -18,10 +18,11 @@ RDF_FORMATS: Final = {
     "nquads": RdfFormat.N_QUADS,
     "turtle": RdfFormat.TURTLE,
     "trig": RdfFormat.TRIG,
+    "n3": RdfFormat.N3,
     "rdfxml": RdfFormat.RDF_XML,
     "jsonld": RdfFormat.JSON_LD,
 }
-SUPPORTED_EXTENSIONS: Final = ".nt, .nq, .ttl, .trig, .rdf, .owl, .jsonld, each also with .gz, .bz2, .xz or .zip"
+SUPPORTED_EXTENSIONS: Final = ".nt, .nq, .ttl, .trig, .n3, .rdf, .owl, .jsonld, each also with .gz, .bz2, .xz or .zip"
 # Protégé saves any format as .owl, and people save Turtle as .rdf.
 _AMBIGUOUS_EXTENSIONS: Final = ("rdf", "xml", "txt")
 _SNIFF_BYTES: Final = 64 << 10

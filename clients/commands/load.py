@@ -114,7 +114,7 @@ def load(  # noqa: PLR0917 - one for each option
     skip_invalid: bool,
     context_files: dict[str, Path],
 ) -> None:
-    """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD.
+    """Load RDF files: N-Triples, N-Quads, Turtle, TriG, N3, RDF/XML and JSON-LD.
 
     A file can be compressed with gzip, bzip2, xz or zip, and - is standard input.
 
@@ -138,8 +138,8 @@ def load(  # noqa: PLR0917 - one for each option
             raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
         with _progress_bar(formats) as advance:
             if data is not None:
-                load_into_directory(formats, data, engine, graph, advance)
-                print(f"loaded into {data}", file=sys.stderr)
+                quad_count = load_into_directory(formats, data, engine, graph, advance)
+                print(f"loaded into {data}, which now has {format_count(quad_count, 'triple')}", file=sys.stderr)
             else:
                 settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
                 authorization = access.create_token_source(url)
@@ -192,8 +192,8 @@ def load_into_directory(
     engine: str | None = None,
     graph: str | None = None,
     advance: Callable[[int], None] = lambda _: None,
-) -> None:
-    """Load files, each in its format, into a data directory that no broker uses."""
+) -> int:
+    """Load files, each in its format, into a data directory that no broker uses. Return the dataset's size in quads."""
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader
 
@@ -207,6 +207,7 @@ def load_into_directory(
             except READ_ERRORS as error:
                 reason = describe_parse_error(error) + suggest_skipping(error, format_)
                 raise click.ClickException(f"{file.name}: {reason}") from error
+        return loader.quad_count
 
 
 @contextmanager

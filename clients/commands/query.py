@@ -14,7 +14,7 @@ from typing import IO
 import click
 
 from triplewire.broker.errors import ConnectionLost, RequestError
-from triplewire.broker.model import Bindings, Query
+from triplewire.broker.model import Bindings, QuadCounts, Query
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import TermFormatter, needs_broker_prefixes
 from triplewire.clients.protocol.flows import HttpRequestFlows, QueryResults, build_update_request
@@ -161,21 +161,26 @@ def update(
     http_request = build_update_request(request.url, operation, request.http_method)
     # If --url is itself the endpoint, it may belong to another SPARQL server, which does not know `quads`.
     shows_counts = is_terminal() and request.url != url
-    if shows_counts:
+    # A named update often checks its caller or its values, and then refuses by matching nothing.
+    warns_if_unchanged = isinstance(source, BrokerUpdate)
+    if shows_counts or warns_if_unchanged:
         http_request = replace(http_request, query_params=(*http_request.query_params, ("quads", "count")))
     with closing(HttpDriver(options["settings"])) as driver:
         reply = driver.run_flow(HttpRequestFlows(**options).request_or_raise(http_request, "application/json"))
     if shows_counts:
-        print(_describe_update_response(reply.body))
+        counts = _read_quad_counts(reply.body)
+        print("update applied" if counts is None else f"{counts.added:,} added, {counts.removed:,} removed")
+    elif warns_if_unchanged and _read_quad_counts(reply.body) == QuadCounts(0, 0):
+        print("note: the update has changed nothing that this client may read", file=sys.stderr)
 
 
-def _describe_update_response(body: bytes) -> str:
-    """Summarize the response to a successful update. Not every broker knows how many quads have changed."""
+def _read_quad_counts(body: bytes) -> QuadCounts | None:
+    """Return the counts in the response to an update. Not every broker knows how many quads have changed."""
     try:
         counts = json.loads(body)["quads"]
-        return f"{counts['added']:,} added, {counts['removed']:,} removed"
+        return QuadCounts(int(counts["added"]), int(counts["removed"]))
     except (ValueError, LookupError, TypeError):
-        return "update applied"
+        return None
 
 
 @click.command(

@@ -133,6 +133,16 @@ def test_command_runs_an_update_by_name(broker, token, app, tmp_path):
     assert read_objects(app, "urn:command")[1] == Decimal("21.5")
 
 
+def test_command_notes_that_a_named_update_has_changed_nothing(broker, token, tmp_path, capsys):
+    (tmp_path / "token").write_text(token)
+    command = ["update", "--url", broker.running.http, "--token-file", str(tmp_path / "token"), "--run", "measure"]
+    command += ["--bind", "sensor=urn:twice", "--bind", "at=2026-01-01T00:00:00Z", "--bind", "t=1"]
+    assert cli.run(command) == 0
+    assert capsys.readouterr() == ("", "")
+    assert cli.run(command) == 0
+    assert capsys.readouterr().err.startswith("note:")
+
+
 @pytest.mark.slow
 def test_javascript_client_runs_updates_in_order_and_reads_its_writes(broker, token):
     source = """

@@ -55,10 +55,12 @@ def open_token_access_control(config: Config) -> Iterator[AccessControl]:
     Raises:
         ConfigError: The security settings are invalid.
     """
-    if warning := describe_exposed_folders(config):
-        log.warning("%s", warning)
     with contextlib.ExitStack() as stack:
-        yield _build_access_control(config, stack)
+        access_control = _build_access_control(config, stack)
+        # Only now, because opening the keys has restricted the folder that holds them.
+        if warning := describe_exposed_folders(config):
+            log.warning("%s", warning)
+        yield access_control
 
 
 def _open_local_clients_and_keys(

@@ -59,7 +59,9 @@ def _parse_time_ms(_: click.Context, __: click.Parameter, text: str | None) -> i
     help="Start at a time, as 2026-05-04T18:00 (local without a zone), or so long ago, as 2h.",
 )
 @click.option("--until", metavar="TIME", callback=_parse_time_ms, help="End at a time, or so long ago.")
-@click.option("--client", metavar="NAME", help="Only the updates of this client, or of inputs.NAME or triggers.NAME.")
+@click.option(
+    "--client", metavar="NAME", help="Only the updates of this client, 'the owner', inputs.NAME or triggers.NAME."
+)
 @click.option("--subject", metavar="IRI", help="Only the quads with this subject, which can be a prefixed name.")
 @click.option(
     "--format",
@@ -152,10 +154,12 @@ def _describe_origin(record: JournalRecord) -> str:
 
 
 def _format_record_as_text(record: JournalRecord) -> str:
-    parts = [f"# {record.sequence_number} {_format_record_time(record)}{_describe_origin(record)}\n"]
+    deleted, inserted = _split_lines(record.deleted_nquads), _split_lines(record.inserted_nquads)
+    counts = "" if record.history_edit else f" (+{len(inserted)} -{len(deleted)})"
+    parts = [f"# {record.sequence_number} {_format_record_time(record)}{_describe_origin(record)}{counts}\n"]
     parts += [f"- GRAPH {graph}\n" for graph in record.dropped_graphs]
-    parts += [f"- {line}\n" for line in _split_lines(record.deleted_nquads)]
-    parts += [f"+ {line}\n" for line in _split_lines(record.inserted_nquads)]
+    parts += [f"- {line}\n" for line in deleted]
+    parts += [f"+ {line}\n" for line in inserted]
     parts += [f"+ GRAPH {graph.value}\n" for graph in record.to_quad_delta().created_graphs]
     return "".join(parts)
 

@@ -51,7 +51,7 @@ def defer_sighup() -> Iterator[None]:
 )
 @click.option("--follow", metavar="URL", help="Replicate the dataset of this broker.")
 @click.option("--memory", is_flag=True, help="Keep the dataset in memory only.")
-@click.option("--secure", is_flag=True, help="Require a token for everything.")
+@click.option("--secure", is_flag=True, help="Require a login, except for what the permissions make public.")
 @click.option(
     "--tls",
     "tls_directory",

@@ -35,7 +35,7 @@ QUADS = [
 ]
 
 
-@pytest.mark.parametrize("format_", [*RDF_FORMATS.values(), RdfFormat.N3], ids=str)
+@pytest.mark.parametrize("format_", RDF_FORMATS.values(), ids=str)
 def test_expressible_triples_are_read_back_the_same(format_):
     quads = [quad for quad in QUADS if find_inexpressible_part(quad, format_) is None]
     file = io.BytesIO()

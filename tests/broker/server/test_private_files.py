@@ -13,6 +13,7 @@ from support.value_histories import VALUES, read_values, set_value
 from support.waiting import wait_until
 
 from triplewire.broker.config import load
+from triplewire.broker.server.access.authorization import open_token_access_control
 from triplewire.broker.server.access.state_folders import create_private_folders, describe_exposed_folders
 from triplewire.clients import cli
 
@@ -95,6 +96,14 @@ def test_mounted_broker_gets_private_folders_without_a_umask(tmp_path):
     create_private_folders(load(overrides=settings))
 
     assert [read_mode(tmp_path / name) for name in ("data", "state/outputs")] == [0o700, 0o700]
+
+
+def test_secure_broker_does_not_ask_to_restrict_a_folder_that_it_has_restricted(caplog):
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        Path(name).chmod(0o755)
+        with open_token_access_control(load(overrides=["security.enabled=true", f"store.data={name}"])):
+            assert read_mode(Path(name)) == 0o700
+    assert "chmod" not in caplog.text
 
 
 def test_secure_broker_names_the_folders_that_every_user_can_read():

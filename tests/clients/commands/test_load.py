@@ -137,13 +137,14 @@ def test_data_option_loads_files_into_a_data_directory_without_a_running_broker(
         assert store.query(JOINED.replace("a:s", "b:s"))
 
 
-def test_second_offline_load_journals_only_new_quads(write, tmp_path):
+def test_second_offline_load_journals_only_new_quads(write, tmp_path, capsys):
     data = tmp_path / "data"
     both = b'<a:s> <a:p> "x" .\n<a:s> <a:p> "y" .\n'
 
     assert cli.run(["load", "--data", str(data), write("a.nt", FILES["a.nt"])]) == 0
     assert cli.run(["load", "--data", str(data), write("a.nt", both)]) == 0
 
+    assert capsys.readouterr().err.endswith(" 2 triples\n")
     records = list(iter_journal_records(data))
     assert [(record.client, record.inserted_nquads) for record in records] == [("load", b'<a:s> <a:p> "y" .\n')]
 

@@ -55,6 +55,7 @@ def test_text_dump_lists_deleted_then_inserted_quads(data, capsys):
     assert cli.run(["journal", "dump", str(data), "--after", "1", "--to", "2"]) == 0
     head, *changes = capsys.readouterr().out.splitlines()
     assert head.startswith("# 2 20")
+    assert head.endswith(" (+1 -1)")
     assert [line[:2] for line in changes] == ["- ", "+ "]
     assert '"1"' in changes[0]
     assert '"2"' in changes[1]
