@@ -6,13 +6,14 @@ import base64
 import json
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import httpx
 import pytest
 from support.events import EventStream
 from support.raw import RawHttpConnection
 from support.secured import PERMISSIONS, SecuredBroker
+from support.stub_endpoint import StubEndpoint
 from support.subscriber import Subscriber, values
 from support.waiting import wait_until
 
@@ -329,6 +330,18 @@ def test_anonymous_caller_cannot_reach_the_allowed_hosts(secured, reload_with, p
         for update in f"LOAD SILENT <{own_url}/health>", f"INSERT {{ ?s ?s ?s }} WHERE {{ {query} }}":
             assert send_repeatedly(connection, None, update + padding) == {401}
     assert secured.http.post("/query", data={"query": f"ASK {{ ?service <urn:load> 'SERVICE' }}{padding}"}).is_success
+
+
+def test_contexts_of_json_ld_are_downloaded_only_for_a_client_with_a_login(secured, reload_with):
+    reload_with(f'{PERMISSIONS}[anonymous]\nscopes = ["update"]\nwrite = ["urn:guests"]').raise_for_status()
+    with closing(StubEndpoint()) as server:
+        server.answer = (200, "application/ld+json", '{"@context": {"@vocab": "urn:v:"}}')
+        body = json.dumps({"@context": server.url, "@id": "urn:s", "name": "x"})
+        url, headers = "/rdf-graph-store?graph=urn:guests", {"Content-Type": "application/ld+json"}
+        assert secured.http.post(url, content=body, headers=headers).status_code == 400
+        assert not server.asked
+        assert secured.http.post(url, content=body, headers=headers | secured.owner_headers()).is_success
+    secured.update("DROP GRAPH <urn:guests>").raise_for_status()
 
 
 def test_anonymous_callers_of_many_addresses_leave_half_of_the_sockets_to_clients(secured):
