@@ -44,9 +44,8 @@ def count_rain(time_s, _rng):
 WITHOUT_FALLS = {
     "total": lambda time_s, _: 9_000_000 + time_s // 10,
     "total that rises twice a day": lambda time_s, _: 9_000_000 + time_s // 43_000,
+    "idle total": lambda *_: 9_000_000,
 }
-# A past day of an idle meter may lie within a dropout, so the read searches back to the meter's last change.
-IDLE = {"idle total": lambda *_: 9_000_000}
 WITH_FALLS = {
     "daily yield": count_sunshine,
     "daily use": lambda time_s, _: 1 + time_s % DAY_S // 10,
@@ -54,7 +53,7 @@ WITH_FALLS = {
     "total that jitters": lambda time_s, rng: 9_000_000 + time_s // 30 + rng.randrange(-40, 40),
     "total with zeros": lambda time_s, rng: 0 if rng.random() < 0.02 else 9_000_000 + time_s // 10,
 }
-METERS = WITHOUT_FALLS | IDLE | WITH_FALLS
+METERS = WITHOUT_FALLS | WITH_FALLS
 
 
 def write_meters(directory, read_meter, step_s):

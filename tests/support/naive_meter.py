@@ -37,10 +37,12 @@ class NaiveMeter:
         steps, earlier = [], 0
         while earlier in spans:
             later, use, resets = spans[earlier]
+            is_shared = fill and self._is_within_reach(earlier, later)
             for index in range(earlier + 1, later + 1):
                 share = (self.times[index] - self.times[index - 1]) / (self.times[later] - self.times[earlier])
                 is_last = index == later
-                steps.append((self.times[index], use * (share if fill else is_last), resets * is_last, 1 - is_last))
+                part = share if is_shared else is_last
+                steps.append((self.times[index], use * part, resets * is_last, 1 - is_last))
             earlier = later
         return steps
 
@@ -80,8 +82,12 @@ class NaiveMeter:
         end = next((end for end in range(fall, len(self.runs)) if self.runs[end].number >= level.number), None)
         if end in {None, fall + 1}:
             return end
-        limit = (100_000 if self.restarts is False else 1000) if self._is_within_week(fall, end) else 200
-        return end if sum(map(bool, self.numbers[level.last + 1 : self.runs[end].first])) <= limit else None
+        return end if self._is_within_reach(level.last, self.runs[end].first) else None
+
+    def _is_within_reach(self, earlier, later):
+        is_within_week = self.times[later] - self.times[earlier + 1] <= WEEK_US
+        limit = (100_000 if self.restarts is False else 1000) if is_within_week else 200
+        return sum(map(bool, self.numbers[earlier + 1 : later])) <= limit
 
     def _list_nearby_rises(self, fall):
         runs, times = self.runs, self.times

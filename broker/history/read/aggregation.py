@@ -47,7 +47,13 @@ class Aggregation:
         if _JUDGED_AGGREGATES.isdisjoint(selection.aggregates):
             batches = read_plain_steps(reader, series_range)
         else:
-            batches = read_judged_steps(reader, series_range, restarts=selection.restarts, fill=selection.fill)
+            batches = read_judged_steps(
+                reader,
+                series_range,
+                restarts=selection.restarts,
+                fill=selection.fill,
+                counts_ignored="ignored" in selection.aggregates,
+            )
         for steps in batches:
             self.snapshot.check_deadline()
             steps.ignore_fall_across(self.now_us + _MAX_CLOCK_SKEW_US)

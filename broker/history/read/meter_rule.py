@@ -22,7 +22,8 @@ which a dropout can reach the range, each with all the readings that it depends 
 
 **The cost is bounded by the reach of a dropout.** Even a range without a fall may lie within a dropout, so each read
 searches that far back for a greater reading. That is why the reach is limited in readings, and not only in time.
-A meter that stands still is the exception: SQL searches back to its last change, however old that is.
+The exception is a meter that has stood still for longer. For the range in which it rises again, and for the aggregate
+`ignored`, SQL searches back to its last change, however old that is.
 """
 
 from __future__ import annotations
@@ -74,10 +75,13 @@ class MeterRule:
         self._max_dropout_readings = _MAX_DROPOUT_READINGS_OF_TOTAL if restarts is False else _MAX_DROPOUT_READINGS
         self.margins = MarginReader(reader, series_id)
 
-    def has_only_rises(self, times: list[int], numbers: list[float], *, is_start_believed: bool) -> bool:
+    def has_only_rises(
+        self, times: list[int], numbers: list[float], *, is_start_believed: bool, counts_ignored: bool
+    ) -> bool:
         """Return True only if each step between consecutive readings is a plain difference. This loads no margins.
 
-        `is_start_believed` says that this method has returned True for readings that end with the first of these.
+        `is_start_believed` says that this method has returned True for rising readings that end with the first of these.
+        Without `counts_ignored`, True only promises the right use, although the readings may be ignored.
         """
         if len(times) == 1:
             return True
@@ -95,6 +99,9 @@ class MeterRule:
             return True
         if self._has_greater_within_reach(first):
             return False
+        # The use of a dropout beyond its reach belongs to its last step, so a meter that stands still has none.
+        if numbers[0] == numbers[-1] and not counts_ignored:
+            return True
         previous_change = reader.find_change_before(series_id, first)
         return previous_change is None or previous_change[1] < numbers[0]
 

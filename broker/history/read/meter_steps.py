@@ -66,17 +66,28 @@ def read_plain_steps(reader: NumberReader, series_range: tuple[int, int, int]) -
 
 
 def read_judged_steps(
-    reader: NumberReader, series_range: tuple[int, int, int], *, restarts: bool | None, fill: bool
+    reader: NumberReader,
+    series_range: tuple[int, int, int],
+    *,
+    restarts: bool | None,
+    fill: bool,
+    counts_ignored: bool = True,
 ) -> Iterator[Steps]:
     """Yield the batches of `read_plain_steps`, with the use that the rule finds.
 
-    With `fill`, the use across ignored readings is shared by time among their steps. Otherwise it belongs to the last.
+    With `fill`, the use across ignored readings is shared by time among their steps, if they are within the reach of a
+    dropout. Otherwise it belongs to the last. Without `counts_ignored`, `Steps.ignored` may be incomplete.
     """
     rule = MeterRule(reader, series_range[0], restarts)
-    is_plain = False
+    is_start_believed = False
     for steps in read_plain_steps(reader, series_range):
-        is_plain = rule.has_only_rises(steps.times, steps.numbers, is_start_believed=is_plain)
-        yield steps if is_plain else _apply_rule(rule, steps, fill=fill)
+        times, numbers = steps.times, steps.numbers
+        if rule.has_only_rises(times, numbers, is_start_believed=is_start_believed, counts_ignored=counts_ignored):
+            is_start_believed = is_start_believed or numbers[0] < numbers[-1]
+            yield steps
+        else:
+            is_start_believed = False
+            yield _apply_rule(rule, steps, fill=fill)
 
 
 def _apply_rule(rule: MeterRule, steps: Steps, *, fill: bool) -> Steps:
@@ -89,7 +100,7 @@ def _apply_rule(rule: MeterRule, steps: Steps, *, fill: bool) -> Steps:
         first, last = max(earlier + 1 - offset, 1), later - offset
         end = min(last + 1, len(times))
         ignored.update(range(first, min(last, end)))
-        if fill and later > earlier + 1:
+        if fill and later > earlier + 1 and rule.is_within_reach(window, earlier, later):
             duration_us = window.times[later] - window.times[earlier]
             shares = [use * ((time_us - window.times[earlier]) / duration_us) for time_us in times[first - 1 : end]]
             increases[first:end] = map(sub, shares[1:], shares)

@@ -87,6 +87,8 @@ def check_ranges(seed, monkeypatch):
             assert [(row[0], *row[2:]) for row in steps] == [(row[0], *row[2:]) for row in part], (seed, start)
             for step, expected_step in zip(steps, part, strict=True):
                 assert step[1] == expected_step[1] or step[1] == pytest.approx(expected_step[1]), (seed, start)
+            quick_steps = list_steps(reader, readings[start][0], part[-1][0], **options, counts_ignored=False)
+            assert [row[:3] for row in quick_steps] == [row[:3] for row in steps], (seed, start)
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -122,3 +124,13 @@ def test_range_without_a_fall_sees_a_dropout_within_reach(numbers, restarts, use
     with open_reader(readings, 2 * len(readings), has_strings=has_strings) as reader:
         [step] = list_steps(reader, readings[-2][0], readings[-1][0], restarts=restarts, fill=False)
     assert step[1] == use
+
+
+@pytest.mark.parametrize("fill", [False, True])
+def test_meter_that_returns_after_standing_still_for_batches_counts_only_its_use(fill, monkeypatch):
+    monkeypatch.setattr(meter_steps, "READINGS_PER_BATCH", 300)
+    readings = [(index * HOUR_US // 60, number) for index, number in enumerate([5000, *[7] * 3000, 5001])]
+    with open_reader(readings, 2 * len(readings)) as reader:
+        options = {"restarts": None, "fill": fill, "counts_ignored": False}
+        steps = list_steps(reader, readings[2000][0], readings[-1][0], **options)
+    assert [step[1] for step in steps] == [0] * 1000 + [1]
