@@ -54,6 +54,12 @@ def test_links_are_replaced_wherever_a_context_can_be(document, turtle):
     assert read_quads(inline(document)) == canonicalize(parse(turtle, RdfFormat.TURTLE, base_iri=BASE))
 
 
+def test_relative_link_is_resolved_against_the_context_that_contains_it():
+    contexts = CONTEXTS | {"http://e/start": "b/list"}
+    (quad,) = parse(inline({"@context": "/start", "x": 1}, contexts), RdfFormat.JSON_LD)
+    assert quad.predicate.value == "b:x"
+
+
 def test_context_within_a_json_literal_is_data():
     literal = {"@context": "missing"}
     document = {"j": literal, "a:p": {"@value": literal, "@type": "@json"}, "@context": "/json"}

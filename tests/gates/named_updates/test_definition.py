@@ -89,6 +89,14 @@ def test_value_of_another_type_is_refused_with_its_name(define, type_, value_jso
         insert_object(define("DELETE WHERE { :s :p ?v }", {"v": type_}), value_json)
 
 
+@pytest.mark.parametrize("is_term", [False, True])
+def test_length_of_an_iri_is_limited(define, is_term):
+    iri = "urn:" + "a" * 10_000
+    value = {"type": "uri", "value": iri} if is_term else iri
+    with pytest.raises(MalformedRequest, match=r"\?v\b"):
+        insert_object(define("INSERT DATA { :s :p ?v }", {"v": "iri"}), json.dumps(value))
+
+
 @pytest.mark.parametrize(
     ("values", "named"),
     [("{}", "card"), ('{"card": ":a", "extra": 1}', "extra"), ('{"card": ":a", "me": ":b"}', "me"), ("[]", "object")],
@@ -162,6 +170,13 @@ def test_value_names_only_a_graph_that_the_caller_may_write(define):
     assert len(embedded().apply_update(registry.bind("u", '{"g": ":own"}', access)).inserted) == 2
     with pytest.raises(Forbidden, match=r"\?g"):
         registry.bind("u", '{"g": ":log"}', access)
+
+
+def test_right_to_append_does_not_let_a_caller_choose_the_target_of_copy(define):
+    access = replace(RUNNER, rights=replace(RUNNER.rights, appendable_graphs=frozenset({"urn:x:log"})))
+    assert define("ADD :template TO ?g", {"g": "iri"}).bind("u", '{"g": ":log"}', access)
+    with pytest.raises(Forbidden, match=r"\?g"):
+        define("COPY :template TO ?g", {"g": "iri"}).bind("u", '{"g": ":log"}', access)
 
 
 @pytest.mark.parametrize(

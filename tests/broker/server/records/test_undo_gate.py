@@ -14,6 +14,8 @@ from support.running import RunningBroker
 from support.undoing import post_undo, read_sequence
 from support.waiting import wait_until
 
+from triplewire.broker.errors import IdempotencyKeyReused
+from triplewire.broker.journal.search import decode_page
 from triplewire.clients import cli
 
 PERMISSIONS = """
@@ -85,6 +87,21 @@ def test_confirmation_leaves_alone_what_has_changed_since_the_preview(site):
     assert rows(site, "SELECT ?v { :room :t|:name ?v }") == ["2", "Cellar"]
 
 
+def test_preview_counts_all_graphs_but_lists_only_the_first(site):
+    mistake = read_sequence(update(site, "CREATE GRAPH <urn:c> ; CREATE GRAPH <urn:a> ; CREATE GRAPH <urn:b>"))
+    preview = post_undo(site, sequence=mistake, limit=2).json()
+    assert preview["drop_graphs"]["count"] == 3
+    assert preview["drop_graphs"]["graphs"] == ["urn:a", "urn:b"]
+
+
+def test_key_cannot_be_reused_with_another_conflict_rule(site):
+    mistake = read_sequence(update(site, "DELETE DATA { :room :t 1 }"))
+    headers = {"Idempotency-Key": "conflict-rule"}
+    post_undo(site, headers, sequence=mistake, as_of=mistake).raise_for_status()
+    response = post_undo(site, headers, sequence=mistake, as_of=mistake, on_conflict="overwrite")
+    assert response.status_code == IdempotencyKeyReused.status
+
+
 def test_retry_after_a_lost_response_is_not_applied_again(site, capsys):
     mistake = read_sequence(update(site, "DELETE DATA { :room :t 1 }"))
     faults = iter([None, Fault(502, forwards=True)])
@@ -121,6 +138,15 @@ def test_search_gives_the_same_records_from_the_directory_and_from_the_broker(si
         time = records[-1]["time"]
         assert last in [record["sequence"] for record in find(capsys, *source, "--since", time, "--until", time)]
         assert find(capsys, *source, "--until", "1h") == find(capsys, *source, "--client", "nobody") == []
+
+
+def test_later_page_of_a_search_omits_records_written_since_the_first(site):
+    last = read_sequence(update(site, "INSERT DATA { :room :t 2 }"))
+    update(site, "INSERT DATA { :room :t 3 }")
+    response = httpx.post(f"{site.http}/journal/search", json={"after": last - 1, "up_to": last}, timeout=30)
+    records, next_search = decode_page(response.content)
+    assert [record.sequence_number for record in records] == [last]
+    assert next_search is None
 
 
 @pytest.mark.slow

@@ -257,6 +257,18 @@ def test_undo_keeps_what_a_later_file_has_stated_until_that_is_undone_too(site):
     assert remaining == site.compute_result([("c", "utc")])
 
 
+def test_undo_keeps_what_an_earlier_file_has_stated_again(site):
+    site.import_file("c", "bare")
+    (first_id,) = site.list_ids()
+    expected = site.read_all()
+    site.client.update(f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult ?value }}")
+    site.import_file("a", "bare")
+    (second_id,) = set(site.list_ids()) - {first_id}
+    site.import_file("c", "bare")
+    assert site.run("undo", second_id) == 0
+    assert site.read_all() == expected
+
+
 def test_log_is_private_and_not_required(site, monkeypatch):
     assert site.run("c.csv", "--mapping", "utc.toml", "--no-spark", "--out", "parts") == 0
     assert Path("state/triplewire/imports").stat().st_mode & 0o077 == 0

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from contextlib import closing
+from types import SimpleNamespace
 
 from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.state import losses
 from triplewire.gates.connectors.state.input_state import IdempotencyKey, InputConnectorStateFile
 
 
@@ -40,6 +42,20 @@ def test_redelivery_is_recognized_with_twelve_thousand_messages_in_flight():
     with closing(InputConnectorStateFile(None, in_flight=12_000)) as state:
         state.assign_idempotency_keys([message(str(number)) for number in range(12_000)])
         assert state.assign_idempotency_keys([message("0")])[0].is_from_earlier_delivery
+
+
+def test_reporting_period_of_a_loss_starts_with_the_loss(monkeypatch):
+    now = 0.0
+    monkeypatch.setattr(losses, "time", SimpleNamespace(monotonic=lambda: now))
+    with closing(InputConnectorStateFile(None)) as state:
+        now += 2 * losses.REPORT_DURATION_S
+        state.losses.record("inputs.a", "a loss")
+        now += losses.REPORT_DURATION_S - 1
+        state.losses.run_upkeep()
+        assert state.losses.description == "a loss"
+        now += 1
+        state.losses.run_upkeep()
+        assert not state.losses.description
 
 
 def test_previous_mqtt_topic_is_reported_as_stale_until_the_new_subscription_is_confirmed():

@@ -10,6 +10,7 @@ from support.scheduling import SchedulerHarness
 from support.stores import embedded
 
 from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import Update
 from triplewire.gates.connectors.inputs.applied_keys import AppliedKeys
 from triplewire.gates.connectors.inputs.attempts import Attempts
@@ -103,6 +104,20 @@ async def test_records_without_a_journaled_key_are_not_read_again(start, data):
         await reader.read(6, changes_data=False)
     async with start(data) as reader:
         assert await reader.connect() == [6]
+
+
+async def test_input_skips_no_records_if_the_leader_forbids_the_lookup_of_keys(start, monkeypatch):
+    refusals = [Forbidden("this follower may write only some graphs")] * 100
+
+    async def refuse(*_):
+        raise refusals.pop()  # the list ends a search that would go on for ever
+
+    async with start() as reader:
+        await reader.connect()
+        await reader.read(3, changes_data=False)
+    monkeypatch.setattr(KeyedWrites, "was_applied", refuse)
+    async with start() as reader:
+        assert await reader.connect() == [3]
 
 
 async def test_input_stays_if_the_store_has_forgotten_an_old_key_name(start, monkeypatch):
