@@ -1,7 +1,7 @@
 """The part of a record that its author asked for, without what inference and validation added to the same record.
 
 An inferred quad has a *marker*, which is the same triple in the source graph's derived graph. So a quad is asserted if
-it is in the dataset and its marker is not, and a record shows every change of that.
+it is in the dataset and its marker is not, and every change of either appears in a record.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def select_asserted_lines(deleted: Iterable[bytes], inserted: Iterable[bytes]) -
     """
     retracted, unmarked = _split_off_markers(deleted)
     asserted, marked = _split_off_markers(inserted)
-    # A marker changes alone if its quad stays in the dataset.
+    # If a marker changes without its quad, the quad stays and switches between asserted and inferred.
     for lines, markers, opposite_lines in ((retracted, unmarked, asserted), (asserted, marked, retracted)):
         for line in markers:
             if line in lines:

@@ -1,6 +1,6 @@
 """The author of a journal record: the client, input, trigger or other part of the broker that sent its update.
 
-The author is stored in the record's origin (record.py), in places that all versions accept:
+The author is stored in the record's origin (record.py), in a form that all versions of the broker can read:
 
 - Without an idempotency key, the origin is the author. It is percent-encoded, so that it cannot look like a receipt or
   like an edit of a history.

@@ -30,7 +30,7 @@ _MAX_TIME_MS = 253_402_214_400_000  # in the year 9999
 
 @dataclass(frozen=True, slots=True)
 class RecordSearch:
-    """The conditions that a record must meet. None is no condition. The field names are the keys in JSON.
+    """The conditions that a record must meet. None matches any record. The field names are the keys in JSON.
 
     Attributes:
         after, up_to: Sequence numbers. Without `after`, the search starts at the oldest record that is retained.

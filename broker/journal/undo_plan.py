@@ -1,4 +1,4 @@
-"""Planning the update that takes back one record, while the later records stay.
+"""Planning the update that reverts one record and preserves the changes of later records.
 
 Theory of operation. The plan is made from the journal, without the dataset, so the same records give the same plan. It
 starts as the record's asserted quads, reversed: the deleted ones are *restorations*, and the inserted ones *removals*.
@@ -6,16 +6,16 @@ The later records then decide what is left of it, for each *property*, which is 
 
     since the record                                   the plan
     a quad is back, or gone, as the undo wants it      drops the quad
-    a quad has changed, and has then changed back      leaves the quad alone, because someone has set it again
-    the property has gained a value, or one that       leaves the whole property alone if it has restorations, because
-    the record inserted has changed                    those would stand beside their successor
+    a quad has changed, and has then changed back      skips the quad, because someone has set it again
+    the property has gained a value, or one that       skips the whole property if it has restorations, because it
+    the record inserted has changed                    would otherwise have both the old and the newer value
 
 Values that a property had all along do not matter. Nor do two later records of which one undoes the other, so several
 records can be undone, newest first.
 
-Quads that only make sense together are left alone together: a blank node's description with the link to that node, the
+Quads that only make sense together are skipped together: a blank node's description with the link to that node, the
 values that the record replaced along with a time, and the time with which a history records a value. Otherwise a value
-would meet the time of another one, and look like a reading that no sensor has sent.
+would be paired with the time of another one, and look like a reading that no sensor has sent.
 
 Quads are N-Quads lines here, and are parsed only if a later record concerns them, because a record can be large.
 """
@@ -46,33 +46,34 @@ _TIME_DATATYPE_TEXT = f'"^^<{XSD}dateTime'.encode()
 
 
 class Property(NamedTuple):
-    """The place of a value. The subject and the predicate are as in N-Quads."""
+    """A quad without its object. The subject and the predicate are in N-Quads syntax."""
 
     subject: bytes
     predicate: bytes
     graph: GraphName
 
     @classmethod
-    def of_line(cls, line: bytes) -> Property:
+    def from_line(cls, line: bytes) -> Property:
         """Return the property of an N-Quads line."""
         subject, predicate, _ = line.split(b" ", 2)
         return cls(subject, predicate, parse_line(line).graph_name)
 
 
 class UndoPlan:
-    """The change that takes back `record`. `follow` must get all later records, and `settle` completes the plan.
+    """The change that reverts `record`.
 
+    Pass all later records to `add_later_record` in order, and then call `resolve_conflicts` to complete the plan.
     `reading_predicates` has the predicates of each history of readings.
 
     Attributes:
         restorations, removals: The lines to insert, and to delete.
-        skipped_restorations, skipped_removals: The lines that are left alone.
-        newer_lines: The values that are in the way of the undo, with the numbers of the records that set them.
+        skipped_restorations, skipped_removals: The lines that were taken out of the plan because of a conflict.
+        newer_lines: The newer values that conflict with the undo, with the numbers of the records that set them.
         created_graphs: The graphs to create again.
         dropped_graphs: The graphs to drop if the undo leaves them empty.
         undone_by: The last record that has undone the same record, if any.
         trigger_records: The records that triggers wrote directly after the record.
-        last_sequence, last_time_ms: The last record that the plan knows.
+        last_sequence, last_time_ms: The last record that the plan takes into account.
 
     Raises:
         Conflict: The record is an edit of a history.
@@ -105,13 +106,13 @@ class UndoPlan:
         self._lines: dict[bytes, dict[bytes, dict[bytes, bool]]] = {}
         self._index_lines(chain(self.restorations, self.removals))
         self._later_change = NetChange()
-        self._setting_records: dict[bytes, int] = {}  # of the lines that have been inserted since
+        self._insertion_sequences: dict[bytes, int] = {}  # of the lines that have been inserted since
         # For each of the record's lines, the later records that have changed it, unless they cancel each other out.
         self._changes: dict[bytes, list[int]] = {}
         self._originals: dict[int, int] = {}  # for an undo, the first record in the chain of undone ones
         self._has_insertions = bool(self.removals)
         self._graph_exists = dict.fromkeys(self.created_graphs, False) | dict.fromkeys(self.dropped_graphs, True)
-        self._checked_subjects: set[tuple[bytes, GraphName]] = set()  # for readings
+        self._checked_subjects: set[tuple[bytes, GraphName]] = set()  # those that `_list_lines_of_reading` has checked
 
     def _index_lines(self, lines: Iterable[bytes]) -> None:
         for line in lines:
@@ -124,7 +125,7 @@ class UndoPlan:
         return not (self.restorations or self.removals or self.created_graphs or self.dropped_graphs)
 
     def clear(self) -> None:
-        """Free the lines one by one, so that other threads can run meanwhile. The plan is useless afterwards."""
+        """Free the lines one by one, so that other threads can run meanwhile. Do not use the plan afterwards."""
         self.restorations.clear()
         self.removals.clear()
         while self._lines:
@@ -134,17 +135,20 @@ class UndoPlan:
         """Return the predicates of the quads that the plan changes."""
         return {line.split(b" ", 2)[1] for line in chain(self.restorations, self.removals)}
 
-    def concerns(self, subject: bytes, predicate: bytes) -> bool:
+    def has_subject_and_predicate(self, subject: bytes, predicate: bytes) -> bool:
         """Return whether the record has a quad with a subject and a predicate. Any thread may call this."""
         return predicate in self._lines.get(subject, ())
 
     def has_line(self, line: bytes) -> bool:
-        """Return whether a line that `concerns` the plan is the record's, or a newer value that the plan removes."""
+        """Return whether a line is the record's, or a newer value that the plan removes.
+
+        The line must pass `has_subject_and_predicate`.
+        """
         subject, predicate, _ = line.split(b" ", 2)
         return line in self._lines[subject][predicate]
 
     def select_lines(self, record: JournalRecord) -> tuple[set[bytes], set[bytes]]:
-        """Return the asserted lines that a later record deletes and inserts, as far as they can concern the plan."""
+        """Return the asserted lines that a later record deletes and inserts, if they can affect the plan."""
         return select_asserted_lines(
             self._filter_lines(record.deleted_nquads), self._filter_lines(record.inserted_nquads)
         )
@@ -152,12 +156,12 @@ class UndoPlan:
     def _filter_lines(self, nquads: bytes) -> Iterator[bytes]:
         for line in io.BytesIO(nquads):
             subject, predicate, _ = line.split(b" ", 2)
-            if self.concerns(subject, predicate):
+            if self.has_subject_and_predicate(subject, predicate):
                 yield line
 
     # --- the later records --------------------------------------------------------------------------------------
 
-    def follow(self, record: JournalRecord) -> None:
+    def add_later_record(self, record: JournalRecord) -> None:
         """Take the next record into account."""
         sequence = self.last_sequence = record.sequence_number
         self.last_time_ms = record.time_ms
@@ -171,8 +175,8 @@ class UndoPlan:
             return
         self._later_change.add(deleted, inserted)
         for line in deleted:
-            self._setting_records.pop(line, None)
-        self._setting_records.update(dict.fromkeys(inserted, sequence))
+            self._insertion_sequences.pop(line, None)
+        self._insertion_sequences.update(dict.fromkeys(inserted, sequence))
         original = self._find_original(record)
         for line in filter(self.has_line, chain(deleted, inserted)):
             changes = self._changes.setdefault(line, [])
@@ -181,7 +185,7 @@ class UndoPlan:
             elif len(changes) < _MAX_REMEMBERED_CHANGES:
                 changes.append(original)
             else:
-                changes[-1] = 0  # which nothing cancels out
+                changes[-1] = 0  # no record has this number, so no undo cancels it out
 
     def _find_original(self, record: JournalRecord) -> int:
         """Return the number that a record shares with the records that it undoes, and with those that undo it."""
@@ -193,18 +197,18 @@ class UndoPlan:
         original = self._originals[record.sequence_number] = self._originals.get(undone, undone)
         return original
 
-    # --- the decisions ------------------------------------------------------------------------------------------
+    # --- the conflicts ------------------------------------------------------------------------------------------
 
-    def settle(self) -> None:
+    def resolve_conflicts(self) -> None:
         """Reduce the plan to what the later records allow."""
         self.restorations -= self._later_change.gained
         self.removals -= self._later_change.lost
         changed_lines: dict[Property, list[bytes]] = defaultdict(list)
         for line in {*self._later_change.gained, *(line for line, changes in self._changes.items() if changes)}:
-            changed_lines[Property.of_line(line)].append(line)
+            changed_lines[Property.from_line(line)].append(line)
         conflicts = [line for each in changed_lines.items() for line in self._find_conflicts(*each)]
         if self.rule is ConflictRule.SKIP:
-            self.leave_alone(conflicts)
+            self.skip_lines(conflicts)
         elif self.rule is ConflictRule.OVERWRITE:
             self.removals.update(self.newer_lines)
             self._index_lines(self.newer_lines)
@@ -215,9 +219,9 @@ class UndoPlan:
         if self._has_insertions and not self.removals:  # the undo empties no graph
             self.dropped_graphs.clear()
 
-    def _find_conflicts(self, place: Property, changed_lines: list[bytes]) -> list[bytes]:
+    def _find_conflicts(self, prop: Property, changed_lines: list[bytes]) -> list[bytes]:
         """Return a property's lines that conflict with later records, and add its newer values to `newer_lines`."""
-        own_lines = self._get_lines(place)
+        own_lines = self._get_lines(prop)
         new_values = [line for line in changed_lines if line not in own_lines]
         changed_insertions = [line for line in changed_lines if own_lines.get(line)]
         set_again = [line for line in changed_insertions if line in self.removals]
@@ -228,20 +232,20 @@ class UndoPlan:
         elif len(set_again) == len(changed_insertions) or not all(own_lines.values()):
             new_values = []  # they are further values, and replace none that the record added
         for line in chain(new_values, set_again):
-            self.newer_lines[line] = self._setting_records[line]
+            self.newer_lines[line] = self._insertion_sequences[line]
         return conflicts
 
-    def leave_changed_property(self, place: Property, changed_lines: Iterable[bytes]) -> None:
-        """Take out of a settled plan what a further change of a property puts in doubt, whatever the rule is.
+    def skip_changed_property(self, prop: Property, changed_lines: Iterable[bytes]) -> None:
+        """Skip the lines that conflict with a change of a property after `resolve_conflicts`, under any rule.
 
         `changed_lines` are those of the change for which `has_line` is true.
         """
-        own_lines = self._get_lines(place)
+        own_lines = self._get_lines(prop)
         if self.rule is not ConflictRule.KEEP_BOTH and not self.restorations.isdisjoint(own_lines):
-            self.leave_alone(own_lines)
-        self.leave_alone(changed_lines)
+            self.skip_lines(own_lines)
+        self.skip_lines(changed_lines)
 
-    def leave_alone(self, lines: Iterable[bytes]) -> None:
+    def skip_lines(self, lines: Iterable[bytes]) -> None:
         """Take lines out of the plan, with all the lines that depend on them."""
         pending = list(lines)
         visited_properties: set[Property] = set()
@@ -260,33 +264,33 @@ class UndoPlan:
             if value.startswith(b"_:") and value not in visited_nodes:
                 visited_nodes.add(value)
                 pending.extend(chain.from_iterable(self._lines.get(value, {}).values()))
-            if (place := Property.of_line(line)) not in visited_properties:
-                visited_properties.add(place)
-                pending.extend(self._list_lines_of_reading(place))
-                pending.extend(self._list_times_of_value(place))
+            if (prop := Property.from_line(line)) not in visited_properties:
+                visited_properties.add(prop)
+                pending.extend(self._list_lines_of_reading(prop))
+                pending.extend(self._list_times_of_value(prop))
 
-    def _list_lines_of_reading(self, place: Property) -> list[bytes]:
+    def _list_lines_of_reading(self, prop: Property) -> list[bytes]:
         """Return the lines that the record replaced together with a property and a time, once for each subject."""
-        if (place.subject, place.graph) in self._checked_subjects or not _is_replacement(self._get_lines(place)):
+        if (prop.subject, prop.graph) in self._checked_subjects or not _is_replacement(self._get_lines(prop)):
             return []
-        self._checked_subjects.add((place.subject, place.graph))
-        properties = [self._get_lines(place._replace(predicate=each)) for each in self._lines[place.subject]]
+        self._checked_subjects.add((prop.subject, prop.graph))
+        properties = [self._get_lines(prop._replace(predicate=each)) for each in self._lines[prop.subject]]
         lines = [line for each in properties if _is_replacement(each) for line in each]
         return lines if any(_TIME_DATATYPE_TEXT in line for line in lines) else []
 
-    def _list_times_of_value(self, place: Property) -> Iterator[bytes]:
-        """Yield the lines of those times of a property's subject with which a history records that property."""
+    def _list_times_of_value(self, prop: Property) -> Iterator[bytes]:
+        """Yield the record's lines for the timestamps that a history of readings pairs with a property's values."""
         for predicates in self._reading_predicates:
-            if place.predicate in predicates:
-                for predicate in predicates.intersection(self._lines[place.subject]):
-                    lines = self._get_lines(place._replace(predicate=predicate))
+            if prop.predicate in predicates:
+                for predicate in predicates.intersection(self._lines[prop.subject]):
+                    lines = self._get_lines(prop._replace(predicate=predicate))
                     if any(_TIME_DATATYPE_TEXT in line for line in lines):
                         yield from lines
 
-    def _get_lines(self, place: Property) -> dict[bytes, bool]:
+    def _get_lines(self, prop: Property) -> dict[bytes, bool]:
         """Return the record's lines for a property, each with whether the record inserted it."""
-        lines = self._lines[place.subject][place.predicate]
-        return {line: is_inserted for line, is_inserted in lines.items() if parse_line(line).graph_name == place.graph}
+        lines = self._lines[prop.subject][prop.predicate]
+        return {line: is_inserted for line, is_inserted in lines.items() if parse_line(line).graph_name == prop.graph}
 
 
 def _is_replacement(lines: dict[bytes, bool]) -> bool:

@@ -22,7 +22,7 @@ def open_chunks(chunks: Iterator[bytes]) -> IO[bytes]:
 
 
 def peek(chunks: Iterator[bytes], size: int) -> tuple[bytes, Iterator[bytes]]:
-    """Return at least the first `size` bytes, if there are so many, and an iterator that still begins with them."""
+    """Return at least the first `size` bytes, or all if there are fewer, and an iterator over all the data."""
     head = b""
     while len(head) < size and (chunk := next(chunks, None)) is not None:
         head += chunk
@@ -39,7 +39,7 @@ class _ChunkReader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        # A generator that has failed looks finished. A parser that reads again must not take that for the file's end.
+        # A generator is exhausted after it raises. Repeat the error, so that a parser does not see a normal EOF.
         if self._error is not None:
             raise self._error
         try:

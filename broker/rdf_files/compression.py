@@ -1,7 +1,8 @@
 """Compressed files: gzip, bzip2, xz and zip.
 
-Reading goes by a file's first bytes, because a browser may unpack a download and keep its name. Writing goes by the
-name. The rarer modules are imported on demand, since Python can be built without them.
+Reading detects the compression from a file's first bytes, because a browser may unpack a download and keep its name.
+Writing chooses it by the file's extension. The less common modules are imported on demand, since Python can be built
+without them.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def decompress(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Return the content of a file that may be compressed with gzip, bzip2 or xz.
 
     Raises:
-        UnreadableFile: Also during the iteration.
+        UnreadableFile: The data is truncated, damaged or unsupported. Iterating over the result can raise this too.
     """
     head, chunks = peek(chunks, _MAGIC_BYTES)
     if head.startswith(_GZIP_MAGIC):
@@ -88,7 +89,7 @@ def _decompress_streams(
 ) -> Iterator[bytes]:
     """Decompress one or more streams, as parallel compressors write them.
 
-    `bz2.open` and `lzma.open` would end without an error at a later stream whose start is damaged.
+    `bz2.open` and `lzma.open` would stop silently if the header of a later stream is damaged.
     """
     decompressor = None
     for chunk in chunks:

@@ -23,8 +23,8 @@ class LocalContexts:
     """The source of contexts for JSON-LD files: the files that they refer to, and local copies of URLs.
 
     Args:
-        opener: The opener of the JSON-LD files, whose archives may also have contexts.
-        files_by_url: The local copies. A slash at the end of a URL does not matter.
+        opener: The opener of the JSON-LD files, whose archives may also contain contexts.
+        files_by_url: The local copies. A trailing slash in a URL is ignored.
         remedy: The advice for a URL without a copy, in which `{url}` stands for that URL.
     """
 

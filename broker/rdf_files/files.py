@@ -44,33 +44,36 @@ class RdfFile:
 
     @classmethod
     def from_path(cls, path: Path) -> RdfFile:
-        """Return a regular file. It is not opened yet."""
+        """Create an `RdfFile` for a regular file, without opening it."""
         read = partial(_read_file, lambda: path.open("rb"))
         return cls(str(path), path.resolve().as_uri(), path.stat().st_size, read)
 
     @contextmanager
-    def open(self, advance: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
-        """Open the document as uncompressed UTF-8 without a byte order mark. `advance` gets the size of each raw read.
+    def open(self, on_progress: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
+        """Open the document as uncompressed UTF-8 without a byte order mark.
+
+        Args:
+            on_progress: Called with the size of each raw chunk that is read.
 
         Raises:
-            UnreadableFile, OSError: Also while the document is read.
+            UnreadableFile, OSError: The file cannot be read. Reading from the result can raise these too.
         """
 
         def report_progress(chunk: bytes) -> bytes:
-            advance(len(chunk))
+            on_progress(len(chunk))
             return chunk
 
         with closing(self.read_raw_chunks()) as chunks:
             yield open_chunks(convert_to_utf_8(decompress(map(report_progress, chunks))))
 
-    def read_quads(self, format_: RdfFormat, advance: Callable[[int], None] = lambda _: None) -> Iterator[Quad]:
-        """Yield the document's quads. Raise `SyntaxError`, or like `open`."""
-        with self.open(advance) as source:
+    def read_quads(self, format_: RdfFormat, on_progress: Callable[[int], None] = lambda _: None) -> Iterator[Quad]:
+        """Yield the document's quads. Raise `SyntaxError` if it is invalid, and the errors of `open`."""
+        with self.open(on_progress) as source:
             yield from parse(source, format_, base_iri=self.base_iri)
 
 
 class RdfFileOpener:
-    """A source of `RdfFile`s, which can be read until it is closed.
+    """A factory of `RdfFile`s. The files are readable until the opener is closed.
 
     Args:
         warn: Called with a message for each member of an archive that is left out.

@@ -1,12 +1,12 @@
-"""Leaving out the invalid statements of a file, and nothing else.
+"""Skipping the invalid statements of a file without losing or changing any valid one.
 
-Oxigraph's parsers continue after an error, but not exactly. In N-Triples, a missing quote or bracket loses the next
+Oxigraph's parsers continue after an error, but unreliably. In N-Triples, a missing quote or bracket loses the next
 lines, and a line with a graph name becomes a triple. In Turtle, the rest of the statement is lost. In TriG, later
 triples move into the default graph, and in RDF/XML, properties become classes. So their recovery is never used.
 
 N-Triples and N-Quads have one statement on each line. A block of lines that fails is parsed again line by line.
 
-In Turtle, TriG, N3 and RDF/XML, nobody can know where a statement with a syntax error ends, so that error stays fatal.
+In Turtle, TriG, N3 and RDF/XML, the end of a statement with a syntax error is unknown, so that error stays fatal.
 The usual mistakes, invalid IRIs and language tags, leave the structure intact. Oxigraph's lenient mode accepts them,
 and each triple is then checked on its own.
 
@@ -55,7 +55,7 @@ def skip_invalid_statements(
     """Return a file with the valid statements of `file`, and its format. Call `report` for each other statement.
 
     Raises:
-        SyntaxError: The file has an error that cannot be skipped exactly.
+        SyntaxError: The file has an error that cannot be skipped without affecting other statements.
         UnreadableFile, OSError: The file cannot be read, or its copy cannot be written.
     """
     if format_ in LINE_FORMATS:
@@ -188,7 +188,7 @@ def _has_unclosed_iri(term: object) -> bool:
 
 
 class _LineReader:
-    """A file that returns one line for each read. A parser reads only on demand, so it is always in the last line."""
+    """A file that returns one line per read. A parser reads on demand, so `line_number` is the line that it is on."""
 
     def __init__(self, source: IO[bytes]) -> None:
         self.line_number = 0

@@ -10,7 +10,7 @@ from typing import IO, Any
 
 
 class Spool:
-    """Any number of temporary copies in one file, which has no name, so that not even a kill leaves it behind."""
+    """Temporary copies, stored in one unnamed file so that nothing is left on disk even if the process is killed."""
 
     def __init__(self) -> None:
         self._file: IO[bytes] | None = None

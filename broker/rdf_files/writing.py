@@ -26,7 +26,7 @@ _NAME_START_CHARACTERS: Final = (
 _REVERSED_NAME_PATTERN: Final = rf"[-.0-9\xb7\u0300-\u036f\u203f\u2040]*+[{_NAME_START_CHARACTERS}]"
 _NON_XML_CHARACTER_REGEX: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 _RDF_TYPE: Final = NamedNode(f"{RDF}type")
-# Oxigraph makes an element's name of the object of `rdf:type`. It writes this predicate like any other.
+# Oxigraph uses the object of `rdf:type` as an element name. This substitute is written as an ordinary predicate.
 _TYPE_PLACEHOLDER: Final = NamedNode(f"{RDF}type-placeholder")
 _RESERVED_XML_PREDICATES: Final = frozenset(
     RDF + name

@@ -45,7 +45,7 @@ class Derivers:
         }
 
     def add_consequences(self, delta: QuadDelta, rights: Rights, *, is_refusable: bool = True) -> QuadDelta:
-        """Turn the change that a client, a trigger or retention asks for into the change of the store."""
+        """Extend the delta of a client, a trigger or retention with the results of inference and validation."""
         if not self.by_kind:  # no derived graph exists, and the next start would delete one
             if delta.created_graphs or delta.implicitly_created_graphs:
                 refuse_derived_graphs(delta.created_graphs | delta.implicitly_created_graphs)
@@ -63,7 +63,7 @@ class Derivers:
                 self.validator.check_violations(each, rights)
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
-        """Return a view of the Oxigraph store for which `in` is false of inferred quads and of derived graphs."""
+        """Return a view of the Oxigraph store whose `in` operator ignores inferred quads and derived graphs."""
         store = self._dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
         view_class = ProtectedStoreView if self.by_kind else CachedStoreView
         return cast("pyoxigraph.Store", view_class(store, self._dataset.match_quads))

@@ -20,7 +20,7 @@ from .figure_supply import FigureReader, FigureSupply
 
 
 class UpdatePlanning:
-    """The planners of an `EmbeddedStore`, whose arguments it shares. Nothing here writes to the store."""
+    """The part of an `EmbeddedStore` that computes deltas, without writing them. See that class for the arguments."""
 
     def __init__(
         self,

@@ -37,7 +37,7 @@ _ROWS_PER_SCANNED_BATCH = 20_000
 
 
 class QueryRunner:
-    """The queries of an `EmbeddedStore`, whose arguments it shares."""
+    """The part of an `EmbeddedStore` that evaluates queries. See that class for the arguments."""
 
     def __init__(
         self,

@@ -29,7 +29,7 @@ def find_prefix(name: str) -> str | None:
 
 
 def has_undeclared_prefix(name: str, prefixes: Mapping[str, str]) -> bool:
-    """Check whether a name is more likely to lack the declaration of its prefix than to be meant as an IRI."""
+    """Check whether a name looks like a prefixed name rather than an IRI, but its prefix is not declared."""
     prefix = find_prefix(name)
     return prefix is not None and prefix not in prefixes and prefix != "tag" and name.count(":") == 1
 

@@ -1,10 +1,10 @@
 """The compiler of date patterns such as `dd.MM.yyyy HH:mm:ss`, for inputs and for the import without Spark.
 
-The letters are those of Java and Spark. `strptime` cannot serve: it takes one digit for a field of two, ignores PM
-after `%H`, and drops nanoseconds.
+The letters are those of Java and Spark. `strptime` is unsuitable: it accepts one digit in a two-digit field, ignores
+PM after `%H`, and drops nanoseconds.
 
 The import must read a text exactly as Spark does, so that both of its engines write the same quads. An input has no
-second engine, and is more lenient. `PatternRules` has these differences.
+second engine, and is more lenient. `PatternRules` describes the differences.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from .zones import MAX_OFFSET, MAX_XSD_OFFSET, parse_offset
 
 @dataclass(frozen=True, slots=True)
 class PatternRules:
-    """The choices in which the readers of patterns differ.
+    """The options in which inputs and the import interpret a pattern differently.
 
     Attributes:
         first_year: The first of the hundred years that `yy` can mean.
         max_offset: The largest offset from UTC.
-        is_spelling_exact: Whether a text needs the pattern's own spaces, numbers of digits and form of offset.
+        is_spelling_exact: Whether a text must match the pattern's whitespace, digit counts and offset format exactly.
         is_clock_exact: Whether `hh` always counts from 1 to 12, and `HH` from 0 to 24. Otherwise they are alike, and
             only the presence of AM or PM decides.
     """
@@ -53,7 +53,7 @@ _FIELD_BY_LETTER = {
     **dict.fromkeys("Xx", ("offset", 3)),
     "Z": ("offset", 1),
 }
-# One particular time, whose fields all differ.
+# The time that `DatePattern.example` shows. Its fields all differ, so that a reader can tell them apart.
 _EXAMPLE_BY_FIELD = {"year": "2011", "month": "02", "day": "03", "hour": "04", "minute": "05", "second": "06"}
 _EXAMPLE_BY_FIELD |= {"marker": "AM", "offset": "Z"}
 # A field means nothing without the next larger one.
@@ -82,7 +82,7 @@ def unquote_token(token: str) -> str:
 
 
 def describe_likely_mistake(pattern: str, rules: PatternRules, *, is_local_time_utc: bool = False) -> str:
-    """Say how a part of a pattern is read that its author may have meant otherwise, or return an empty string."""
+    """Return a warning about a part of a pattern that is probably a mistake, or an empty string if there is none."""
     tokens = split_pattern(pattern)
     letters = {token[0] for token in tokens}
     if "h" in letters and "a" not in letters:
@@ -95,11 +95,11 @@ def describe_likely_mistake(pattern: str, rules: PatternRules, *, is_local_time_
 
 
 class DatePattern:
-    """A compiled date pattern. The fields that it lacks are those of 1970-01-01T00:00:00.
+    """A compiled date pattern. Missing fields default to those of 1970-01-01T00:00:00.
 
     Attributes:
         text: The pattern as it was written.
-        example: A text that fits the pattern, unless its spelling must be exact. All patterns write the same time.
+        example: A fixed time, formatted with this pattern. It may not match the pattern if `is_spelling_exact` is set.
 
     Raises:
         ValueError: The pattern has unknown letters, or a field twice.
@@ -111,7 +111,7 @@ class DatePattern:
         self._tokens = split_pattern(text)
         self._letters_by_field = _list_fields(self._tokens)
         self._has_12_hour_field = self._letters_by_field.get("hour", "").startswith("h")
-        examples = [_write_example(token) for token in self._tokens]
+        examples = [_format_example(token) for token in self._tokens]
         self.example = "".join(examples)
         parts = []
         for index, token in enumerate(self._tokens):
@@ -135,13 +135,13 @@ class DatePattern:
         for field, (required, problem) in _REQUIRED_FIELDS.items():
             if field in fields and required not in fields:
                 raise ValueError(problem)
-        for _, run in groupby(self._tokens, lambda token: _is_field(token) and _write_example(token).isdigit()):
+        for _, run in groupby(self._tokens, lambda token: _is_field(token) and _format_example(token).isdigit()):
             short = [token for token in run if token in {"M", "d", "H", "h", "k", "m", "s"}]
             if len(short) > 1:
                 raise ValueError(f"without a separator, it is unknown where {short[0]} ends and {short[1]} begins")
 
     def parse(self, text: str) -> ParsedTime | None:
-        """Parse a time. Return None if the text does not fill the pattern, or names a day or hour that is none."""
+        """Parse a time. Return None if the text does not match the pattern, or its date or time is invalid."""
         match = self._regex.fullmatch(text)
         if match is None:
             return None
@@ -204,7 +204,7 @@ def _list_fields(tokens: list[str]) -> dict[str, str]:
     return letters_by_field
 
 
-def _write_example(token: str) -> str:
+def _format_example(token: str) -> str:
     if not _is_field(token):
         return unquote_token(token)
     field = _FIELD_BY_LETTER[token[0]][0]

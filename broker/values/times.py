@@ -1,6 +1,6 @@
 """The parsers of times that need no pattern: ISO 8601, and the spellings that programs commonly write in its place.
 
-The standard library guesses where these must not. `fromisoformat` reads a fraction of a minute as one of a second,
+The standard library is not exact enough: `fromisoformat` reads a fraction of a minute as a fraction of a second,
 and drops nanoseconds. `time_patterns.py` has the parser for patterns such as `dd.MM.yyyy HH:mm`.
 """
 
@@ -21,7 +21,7 @@ _ISO_PATTERN = re.compile(
     rf"(?:[.,](?P<fraction>[0-9]{{1,30}}))? ?(?P<offset>{OFFSET_REGEX})?",
     re.IGNORECASE | re.ASCII,
 )
-# Spark's engine of the import reads the same spellings (`clients/historic/execution/time_patterns.py`).
+# The import's Spark engine accepts the same spellings (`clients/historic/execution/time_patterns.py`).
 _COMMON_PATTERN = re.compile(
     r"(?P<year>[0-9]{4})(?P<separator>[-/])?(?P<month>(?(separator)[0-9]{1,2}|[0-9]{2}))"
     r"(?(separator)(?P=separator))(?P<day>(?(separator)[0-9]{1,2}|[0-9]{2}))"

@@ -34,7 +34,7 @@ def parse_offset(text: str, max_offset: timedelta = MAX_OFFSET) -> timezone:
     """Parse the offset at the end of a time: hours and optional minutes, or `Z`, `UTC` or `GMT` in any case.
 
     Raises:
-        ValueError: The text is no offset, or exceeds `max_offset`.
+        ValueError: The text is not an offset, or exceeds `max_offset`.
     """
     if text.upper() in _NAMES_OF_UTC:
         return UTC

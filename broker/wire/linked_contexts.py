@@ -1,10 +1,10 @@
 """Replacing the links to contexts in a JSON-LD document by the contexts themselves.
 
 pyoxigraph cannot be given a loader for contexts. So one scan finds the values of `@context`, and those with links are
-replaced. The rest of the text stays as it is, with its numbers and its line breaks, and is never held as objects.
+replaced. The rest of the text stays as it is, with its numbers and its line breaks, and is never parsed into objects.
 
 The result means the same as the original (JSON-LD 1.1 API, 4.1.2), with one limit: a context that links to itself
-through a scoped context is valid, but has no end when it is written out, and is refused.
+through a scoped context is valid, but would be infinite if it were inlined, and is refused.
 
 APIs such as NGSI-LD return an array in which each element links to the same context. Oxigraph would process that
 context again for each element. So a run of such elements is wrapped in one node, `{"@context": …, "@included": […]}`,

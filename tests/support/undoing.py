@@ -35,14 +35,14 @@ class UndoingBroker(AutomatedBroker):
         record, *later_records = iter_journal_records(self.directory, sequence - 1)
         plan = UndoPlan(record, ConflictRule(rule), reading_predicates)
         for later_record in later_records:
-            plan.follow(later_record)
-        plan.settle()
+            plan.add_later_record(later_record)
+        plan.resolve_conflicts()
         return plan
 
     def confirm(self, plan, while_queued=lambda: None):
         pending = PendingUndo(plan)
         pending.listen(self.store.dataset.pre_write_listeners)
-        pending.note_records(iter_journal_records(self.directory, plan.last_sequence))
+        pending.track_records(iter_journal_records(self.directory, plan.last_sequence))
         while_queued()
         self.execute(Update("", author=Author("", plan.sequence).format(), planner=pending.compute_delta))
         return self.store.last_sequence_number

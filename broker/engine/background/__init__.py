@@ -20,6 +20,8 @@ So a subscription is in one of five states. `coordinator.py` makes all transitio
 | background | `groups.py`  | a background group   | returning or core, after the delay of `core_retries.py`        |
 | returning  | `loading.py` | on the core          | core; background if too slow                                   |
 
+A *trial* is a brief attempt to evaluate a queued query that may be fast, on an extra thread while the others are busy.
+
 In any state but *core*, the subscribe request may still be unanswered (`replies.py`).
 
 With a remote store, a burst of updates or an outage also *postpones* queries that are not slow. Their groups return to

@@ -155,7 +155,7 @@ class BackgroundQueryCoordinator:
     def subscribe(self, request: SubscribeRequest, *, needs_trial: bool) -> None:
         """Queue a subscribe request, so that its initial results are evaluated in the background.
 
-        With `needs_trial`, the query may well be short, and is tried briefly while all evaluators are busy.
+        With `needs_trial`, the query may be fast, and is tried briefly while all evaluators are busy.
         """
         self._backlog.add_request(request, needs_trial=needs_trial)
 
@@ -398,7 +398,7 @@ class BackgroundQueryCoordinator:
             if group.is_postponed and group.query_clock is None and isinstance(core_group.spu, NaiveSpu):
                 core_group.spu.adopt_results(group.spu)
             task = self._loader.ensure_task(core_group, instance, group.query, SnapshotPurpose.FIRST_RESULTS)
-            # Later tries are spaced by their delays, but a crowd of similar new queries has none yet.
+            # Retry delays spread out later tries, but many similar new queries can make their first try at once.
             with nullcontext() if group.retry_on_core_thread_at else self.prefer_background_for(core_group):
                 results = core_group.initial_results(group.query, instance, self._store) if task is None else None
         except BrokerError as error:

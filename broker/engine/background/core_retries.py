@@ -10,7 +10,7 @@ from triplewire.broker.runtime.backoff import Backoff
 
 _FIRST_DELAY_S = 2.0
 _MAX_DELAY_S = 3600.0
-_MIN_HEALTHY_DURATION_S = 30.0  # after this time on the core, the delay starts afresh
+_MIN_HEALTHY_DURATION_S = 30.0  # after this time on the core, the delay is reset
 _MAX_REMEMBERED_QUERIES = 1000
 
 

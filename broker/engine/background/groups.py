@@ -25,7 +25,7 @@ class GroupEvaluator:
     Args:
         store: The store that provides snapshots.
         subscriptions: The core's registry of subscriptions.
-        slots: The count of tasks, to which new ones are added.
+        slots: The tracker of unfinished tasks, to which new ones are added.
         replies: The destination of results and errors.
         timeout_s: The time limit for evaluating one query.
     """

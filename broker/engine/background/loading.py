@@ -18,7 +18,7 @@ class InitialResultsLoader:
 
     Args:
         store: The store that provides snapshots.
-        slots: The count of tasks, to which new ones are added.
+        slots: The tracker of unfinished tasks, to which new ones are added.
         timeout_s: The time limit for evaluating one query.
     """
 

@@ -1,4 +1,4 @@
-"""The responses and messages that background evaluation owes to subscribers."""
+"""The responses and messages from background evaluation that wait to be sent to subscribers."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Replies:
         return bool(self._responses or self._messages)
 
     def take_follow_up(self, tasks: tuple[OffloadedWork, ...]) -> FollowUp:
-        """Return the output together with `tasks`, and forget it."""
+        """Return the buffered responses and messages together with `tasks`, and clear the buffers."""
         follow_up = FollowUp(tuple(self._messages), tuple(self._responses), tasks)
         self._messages.clear()
         self._responses.clear()
@@ -60,7 +60,7 @@ class Replies:
         self.respond(spuid, Notification(spuid, subscription.alias, subscription.last_sequence_number, results))
 
     def send_change(self, subscriptions: Iterable[Subscription], change: BindingsDelta) -> None:
-        """Notify subscriptions that have received results of a change, unless it is empty."""
+        """Send a change, unless it is empty, to subscriptions that already have their initial results."""
         if not change:
             return
         for subscription in subscriptions:

@@ -1,4 +1,4 @@
-"""The count of background tasks against the threads that run them."""
+"""Tracking how many threads are free for background tasks."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class TaskSlots:
             self._trial = None
 
     def take_new_tasks(self) -> tuple[OffloadedWork, ...]:
-        """Return the new tasks, and forget that they are new."""
+        """Return the tasks in `new_tasks`, and clear that list."""
         tasks = tuple(self.new_tasks)
         self.new_tasks.clear()
         return tasks

@@ -1,1 +1,1 @@
-"""Deletions, renames and backfills of a history, and their undoing."""
+"""Editing a history: deletions, renames and backfills, and undoing them."""

@@ -12,7 +12,7 @@ from functools import cached_property
 from .meter_window import DEEP_FALL_RATIO, WEEK_US, MarginReader, Window
 
 _NEARBY_CHANGES = 1000
-# Sorting a slice again is faster than moving it by more than this share of its length.
+# Sorting a slice again is faster than shifting its bounds by more than this share of its length.
 _MAX_MOVED_SHARE = 0.1
 
 
@@ -21,7 +21,7 @@ class NearbyRises:
 
     def __init__(self, margins: MarginReader, window: Window, first_fall_us: int, last_fall_us: int) -> None:
         self._window = window = margins.add_runs(
-            window, lambda wider: _lacks_earlier(wider, first_fall_us), lambda wider: _lacks_later(wider, last_fall_us)
+            window, lambda wider: _needs_earlier(wider, first_fall_us), lambda wider: _needs_later(wider, last_fall_us)
         )
         numbers, firsts, _ = window.runs
         self._rises = [run for run in range(2, len(numbers)) if numbers[run - 2] < numbers[run - 1] < numbers[run]]
@@ -29,7 +29,7 @@ class NearbyRises:
             self._rises.insert(0, 1)
         self._rise_times = [window.times[firsts[run]] for run in self._rises]
 
-    def suggest_total(self, fall_us: int, level: float) -> bool:
+    def indicate_total(self, fall_us: int, level: float) -> bool:
         """Check whether at least half of the nearby rises happen within a tenth of the reading before the fall.
 
         A lifetime total stays near that reading, while a counter that restarts does most of its counting far below.
@@ -71,14 +71,14 @@ class NearbyRises:
         return _SortedSlice([times[firsts[run]] - times[lasts[run - 1]] for run in self._rises])
 
 
-def _lacks_earlier(window: Window, fall_us: int) -> bool:
+def _needs_earlier(window: Window, fall_us: int) -> bool:
     # The first two runs of a window do not show whether they start with a rise that counts.
     fall = window.runs.find(window.find_reading(fall_us))
     level_us = window.times[window.runs.lasts[fall - 1]]
     return fall - _NEARBY_CHANGES <= 1 and window.times[window.runs.firsts[1]] >= level_us - WEEK_US
 
 
-def _lacks_later(window: Window, fall_us: int) -> bool:
+def _needs_later(window: Window, fall_us: int) -> bool:
     fall = window.runs.find(window.find_reading(fall_us))
     lasts = window.runs.lasts
     return fall + _NEARBY_CHANGES >= len(lasts) and window.times[lasts[-1]] < fall_us + WEEK_US

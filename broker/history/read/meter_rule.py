@@ -3,13 +3,13 @@
 Theory of operation
 -------------------
 
-A rise is use. Brief spikes, and readings halfway down a fall, are ignored first (`meter_window`). Each remaining fall
-from a *level* is then one of these:
+A rise counts as *use*, the quantity that the meter measures. Brief spikes, and readings halfway down a fall, are
+ignored first (`meter_window`). The *level* of a fall is the reading before it. Each remaining fall is one of these:
 
 - A *dropout*, if the meter returns to the level with a jump or after wavering, instead of counting its way back. A
   lifetime total need only return promptly. The readings in between are ignored.
 - A *reset*, if the fall is deep. The new reading is the use since then. But a reading that is far too high for that is
-  the start of a used meter, and counts as nothing.
+  the start of a replacement meter that has been used before, and counts as nothing.
 - Otherwise a *correction*, which counts as negative use.
 
 A daily counter returns to its level too, so the kind of the meter matters. The setting `restarts` declares it, and
@@ -20,8 +20,9 @@ inverters and household meters. No values are right for all, so a meter that is 
 other judgments. A dropout that starts within another one also ends within it. So it suffices to judge the falls from
 which a dropout can reach the range, each with all the readings that it depends on.
 
-**The cost is bounded by the reach of a dropout.** Even a range without a fall may lie within a dropout, so each read
-searches that far back for a greater reading. That is why the reach is limited in readings, and not only in time.
+**The cost is bounded by the *reach* of a dropout, which is its maximum length.** Even a range without a fall may lie
+within a dropout, so each read searches that far back for a greater reading. That is why the reach is limited in
+readings, and not only in time.
 The exception is a meter that has stood still for longer. For the range in which it rises again, and for the aggregate
 `ignored`, SQL searches back to its last change, however old that is.
 """
@@ -47,7 +48,7 @@ _MAX_DROPOUT_READINGS_OF_TOTAL = 100_000  # with `restarts = false`
 _MAX_SLOW_DROPOUT_READINGS = 200
 # A jump makes up at least this share of the fall in one step.
 _MIN_JUMP_SHARE = 0.25
-# A jump is more than this many usual rises if the meter returns soon, and otherwise an impossible number of them.
+# A jump must exceed `_JUMP_RISES` usual rises if the meter returns soon, and otherwise `_IMPOSSIBLE_RISES`.
 # Without any rise to compare with, the share suffices, unless the meter is known to restart.
 _JUMP_RISES, _IMPOSSIBLE_RISES = 2, 50
 _SOON_US_BY_RESTARTS = {True: MAX_BLIP_US, None: 12 * HOUR_US, False: math.inf}
@@ -57,7 +58,7 @@ _MAX_RISES_PER_SAG = 4
 
 
 class Verdict(NamedTuple):
-    """The use between two believed readings of a window, given by their indexes. Those in between are ignored."""
+    """The use between two accepted readings of a window, given by their indexes. Those in between are ignored."""
 
     earlier: int
     later: int
@@ -76,11 +77,11 @@ class MeterRule:
         self.margins = MarginReader(reader, series_id)
 
     def has_only_rises(
-        self, times: list[int], numbers: list[float], *, is_start_believed: bool, counts_ignored: bool
+        self, times: list[int], numbers: list[float], *, is_start_accepted: bool, counts_ignored: bool
     ) -> bool:
         """Return True only if each step between consecutive readings is a plain difference. This loads no margins.
 
-        `is_start_believed` says that this method has returned True for rising readings that end with the first of these.
+        `is_start_accepted` says that this method returned True for rising readings that end with the first of these.
         Without `counts_ignored`, True only promises the right use, although the readings may be ignored.
         """
         if len(times) == 1:
@@ -92,7 +93,7 @@ class MeterRule:
         next_change = reader.find_change_after(series_id, last, times[-1] + MAX_BLIP_US + 1)
         if next_change is not None and next_change[1] < numbers[-1]:  # the last readings may be a blip
             return False
-        if is_start_believed:
+        if is_start_accepted:
             return True
         # A meter that has stood still until now has not returned from any fall. That saves the search for the fall.
         if numbers[0] == numbers[-1] and not reader.list_first(series_id, times[-1] + 1, MAX_TIME_US, 1):
@@ -106,15 +107,15 @@ class MeterRule:
         return previous_change is None or previous_change[1] < numbers[0]
 
     def judge(self, times: list[int], numbers: list[float]) -> tuple[Window, list[Verdict]]:
-        """Return a window around consecutive readings, and the verdicts on their steps that are no plain difference.
+        """Return a window around consecutive readings, and the verdicts on their steps that aren't plain differences.
 
         A verdict replaces the earlier ones that it covers.
         """
         first_us, last_us = times[0], times[-1]
         window = self.margins.add_readings(
             Window(times, numbers),
-            lambda wider: self._lacks_earlier(wider, wider.find_reading(first_us)),
-            lambda wider: self._lacks_later(wider, wider.find_reading(last_us)),
+            lambda wider: self._needs_earlier(wider, wider.find_reading(first_us)),
+            lambda wider: self._needs_later(wider, wider.find_reading(last_us)),
             exact_count=self._max_dropout_readings + 1,
         )
         first, last = window.find_reading(first_us), window.find_reading(last_us)
@@ -135,8 +136,8 @@ class MeterRule:
         counts = (_MAX_SLOW_DROPOUT_READINGS + 1, self._max_dropout_readings + 1)
         return self._reader.may_follow_greater(self._series_id, reading, reading[0] - WEEK_US, counts)
 
-    def _lacks_earlier(self, window: Window, first: int) -> bool:
-        """Check whether a dropout from before the believed runs could include the reading at `first`."""
+    def _needs_earlier(self, window: Window, first: int) -> bool:
+        """Check whether a dropout from before the accepted runs could include the reading at `first`."""
         runs = window.runs
         if (run := runs.find(first)) < 1:
             return True
@@ -144,8 +145,8 @@ class MeterRule:
             return False
         return self._has_greater_within_reach((window.times[runs.firsts[0]], max(runs.numbers[: run + 1])))
 
-    def _lacks_later(self, window: Window, last: int) -> bool:
-        """Check whether the meter could return after the believed runs, from a fall before the reading at `last`."""
+    def _needs_later(self, window: Window, last: int) -> bool:
+        """Check whether the meter could return after the accepted runs, from a fall before the reading at `last`."""
         runs = window.runs
         next_run = runs.find(last) + 1
         if next_run == 0 or next_run + 1 >= len(runs.numbers):
@@ -185,7 +186,7 @@ class _Falls:
             elif firsts[fall] <= self._first:
                 continue
             elif number >= 0 and is_deep_fall(level, number):
-                use = 0.0 if self._is_used_meter(fall) else number
+                use = 0.0 if self._is_second_hand_meter(fall) else number
                 yield Verdict(lasts[fall - 1], firsts[fall], use, is_reset=True)
             else:
                 yield Verdict(lasts[fall - 1], firsts[fall], number - level)
@@ -217,7 +218,7 @@ class _Falls:
     def _is_total(self, fall: int) -> bool:
         if self._rule.restarts is not None:
             return not self._rule.restarts
-        return self._get_nearby_rises(fall).suggest_total(self._get_time(fall), self._numbers[fall - 1])
+        return self._get_nearby_rises(fall).indicate_total(self._get_time(fall), self._numbers[fall - 1])
 
     def _wavers(self, fall: int, end: int) -> bool:
         """Check whether the meter often sags on its way back. A meter that has restarted only counts up."""
@@ -227,7 +228,7 @@ class _Falls:
         return sag_count > 1 and sag_count * _MAX_RISES_PER_SAG >= sum(map(lt, numbers, numbers[1:]))
 
     def _jumps_back(self, fall: int, end: int) -> bool:
-        """Check whether the largest gain on the way back is too much of the fall, and too much for one step."""
+        """Check whether the largest gain on the way back is a large share of the fall, and far above a usual rise."""
         level, highest = self._numbers[fall - 1], self._numbers[fall]
         min_jump = _MIN_JUMP_SHARE * (level - highest)
         jump, jump_run = 0.0, fall
@@ -244,7 +245,7 @@ class _Falls:
         is_soon = self._get_time(end) - self._get_time(fall) <= _SOON_US_BY_RESTARTS[restarts]
         return jump > usual_rise * (_JUMP_RISES if is_soon else _IMPOSSIBLE_RISES)
 
-    def _is_used_meter(self, fall: int) -> bool:
+    def _is_second_hand_meter(self, fall: int) -> bool:
         """Check whether the reading after a reset is more than a meter can have counted in that step."""
         number = self._numbers[fall]
         usual_rise = self._find_usual_rise(fall, fall) if number > 0 else None

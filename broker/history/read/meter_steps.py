@@ -33,7 +33,7 @@ class Steps(NamedTuple):
     ignored: list[int]
 
     def ignore_fall_across(self, present_us: int) -> None:
-        """Empty a step that falls into the future. A wrong clock has dated that reading, which is really an old one."""
+        """Zero the step across `present_us` if it is a fall. Its future reading is an old one from a wrong clock."""
         index = bisect_right(self.times, present_us)
         if 0 < index < len(self.times) and self.differences[index] < 0:
             self.increases[index] = self.differences[index] = 0.0
@@ -75,18 +75,18 @@ def read_judged_steps(
 ) -> Iterator[Steps]:
     """Yield the batches of `read_plain_steps`, with the use that the rule finds.
 
-    With `fill`, the use across ignored readings is shared by time among their steps, if they are within the reach of a
+    With `fill`, the use across ignored readings is prorated over their steps, if they are within the reach of a
     dropout. Otherwise it belongs to the last. Without `counts_ignored`, `Steps.ignored` may be incomplete.
     """
     rule = MeterRule(reader, series_range[0], restarts)
-    is_start_believed = False
+    is_start_accepted = False
     for steps in read_plain_steps(reader, series_range):
         times, numbers = steps.times, steps.numbers
-        if rule.has_only_rises(times, numbers, is_start_believed=is_start_believed, counts_ignored=counts_ignored):
-            is_start_believed = is_start_believed or numbers[0] < numbers[-1]
+        if rule.has_only_rises(times, numbers, is_start_accepted=is_start_accepted, counts_ignored=counts_ignored):
+            is_start_accepted = is_start_accepted or numbers[0] < numbers[-1]
             yield steps
         else:
-            is_start_believed = False
+            is_start_accepted = False
             yield _apply_rule(rule, steps, fill=fill)
 
 

@@ -1,7 +1,7 @@
 """The aggregates of a meter in each interval, which are sums of its steps (`meter_steps`).
 
 A step belongs to the interval that has its last microsecond. So a reading at midnight completes the day before. With
-`fill`, a step is instead shared by time among the intervals that it spans.
+`fill`, a step is instead prorated by time over the intervals that it spans.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ def summarize_steps(
 ) -> Iterator[tuple[int, Summary]]:
     """Yield the start and the `METER_AGGREGATES` of each interval that has a reading or a part of a step.
 
-    Only the steps that end by `shared_until_us` are shared. The aggregates are None in an interval that has nothing but
-    the newest reading.
+    Only the steps that end by `shared_until_us` are prorated. The aggregates are None in an interval that has nothing
+    but the newest reading.
     """
     row_start_us, row = None, Summary()
     for steps in batches:
@@ -79,7 +79,7 @@ def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], 
 
 
 def round_use(use: float, reading: float = 0.0) -> float:
-    """Remove the error of binary arithmetic from a meter's use, as in 50766.376 - 50000 = 766.3759999999966.
+    """Remove the floating-point error from a meter's use, as in 50766.376 - 50000 = 766.3759999999966.
 
     That error grows with the readings, so the precision is relative to `reading`. Whole digits are never rounded.
     """

@@ -1,10 +1,11 @@
-"""A part of a meter's series, reduced to the runs of readings that are believed.
+"""A part of a meter's series, reduced to the runs of readings that are not ignored.
 
 A *run* is a sequence of readings with the same number. A *blip* is a run of at most two hours that is halfway down a
-deep fall, as from a logger that averages its samples, or that is a spike. Its readings are ignored.
+deep fall, as from a logger that averages its samples, or that is a spike. Its readings are ignored, and
+all other runs are *accepted*.
 
-A window starts with the readings of a range, and grows by *margins* until it has all that the judgment of that range
-depends on. A meter can stand still for months, so a margin omits the middle of a long run.
+A window starts with the readings of a range, and grows by *margins* until it has all readings that the rule needs
+for that range. A meter can stand still for months, so a margin omits the middle of a long run.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ class Runs(NamedTuple):
         return Runs(list(compress(numbers, is_kept)), list(compress(firsts, is_kept)), list(compress(lasts, is_kept)))
 
     def find(self, reading_index: int) -> int:
-        """Return the index of the last run that starts by a reading, or -1."""
+        """Return the index of the last run that starts at or before a reading, or -1."""
         return bisect_right(self.firsts, reading_index) - 1
 
 
@@ -84,12 +85,12 @@ class Window:
 
     @property
     def runs(self) -> Runs:
-        """The believed runs, except those at the edges, which readings outside of the window could turn into blips."""
+        """The accepted runs, except those at the edges, which readings outside of the window could turn into blips."""
         return self._runs_and_blips[0]
 
     @property
     def blips(self) -> list[tuple[int, int]]:
-        """For each sequence of blips, the indexes of the believed readings before and after it."""
+        """For each sequence of blips, the indexes of the accepted readings before and after it."""
         return self._runs_and_blips[1]
 
     def find_reading(self, time_us: int) -> int:
@@ -160,11 +161,11 @@ class Window:
 
 
 # Checks whether a window needs more readings on one side.
-Lacks: TypeAlias = Callable[[Window], bool]
+NeedsMargin: TypeAlias = Callable[[Window], bool]
 
 
 class MarginReader:
-    """The source of the margins of one series. They grow until they lack nothing, or reach the ends of the series."""
+    """The source of the margins of one series. A margin grows until it suffices or the series ends."""
 
     def __init__(self, reader: NumberReader, series_id: int) -> None:
         self._reader = reader
@@ -172,7 +173,9 @@ class MarginReader:
         # The first and last times of long runs, which each batch of a long range would otherwise search again.
         self._long_runs: deque[tuple[int, int]] = deque(maxlen=_REMEMBERED_RUNS)
 
-    def add_readings(self, window: Window, lacks_earlier: Lacks, lacks_later: Lacks, exact_count: int) -> Window:
+    def add_readings(
+        self, window: Window, needs_earlier: NeedsMargin, needs_later: NeedsMargin, exact_count: int
+    ) -> Window:
         """Return a window with margins, in which a count of readings other than zero is exact up to `exact_count`."""
         # Most margins end after a week, or at the limit of their readings.
         weekly_count = WEEK_US * (len(window.times) - 1) // (window.times[-1] - window.times[0])
@@ -180,34 +183,34 @@ class MarginReader:
         adds_earlier, adds_later = not window.has_oldest, not window.has_newest
         while adds_earlier or adds_later:
             if adds_earlier:
-                window = self._add_earlier(window, reading_count, skips=_is_long_run(window.numbers, exact_count))
+                window = self._add_earlier(window, reading_count, skip_run=_is_long_run(window.numbers, exact_count))
             if adds_later:
                 edge = window.numbers[: -1 - exact_count : -1]
-                window = self._add_later(window, reading_count, skips=_is_long_run(edge, exact_count))
+                window = self._add_later(window, reading_count, skip_run=_is_long_run(edge, exact_count))
             # A margin on one side can reveal a need on the other.
-            adds_earlier = not window.has_oldest and lacks_earlier(window)
-            adds_later = not window.has_newest and lacks_later(window)
+            adds_earlier = not window.has_oldest and needs_earlier(window)
+            adds_later = not window.has_newest and needs_later(window)
             reading_count = max(reading_count, len(window.times) // 4)
         return window
 
-    def add_runs(self, window: Window, lacks_earlier: Lacks, lacks_later: Lacks) -> Window:
+    def add_runs(self, window: Window, needs_earlier: NeedsMargin, needs_later: NeedsMargin) -> Window:
         """Return a window with margins, in which any run may have only its first and last reading."""
         is_sparse = len(window.numbers) >= _MIN_READINGS_PER_SPARSE_RUN * len(window.runs.numbers)
         if is_sparse:
             window = window.without_repetitions()
         reading_count = 4 * _MIN_MARGIN_READINGS
-        while not window.has_oldest and lacks_earlier(window):
+        while not window.has_oldest and needs_earlier(window):
             if is_sparse and (changes := self._list_changes(window, 0, -_CHANGES_MARGIN_US)):
                 window = window.with_earlier(changes[::-1])
             else:
-                window = self._add_earlier(window, reading_count, skips=_is_long_run(window.numbers, 2))
+                window = self._add_earlier(window, reading_count, skip_run=_is_long_run(window.numbers, 2))
                 reading_count *= 2
         reading_count = 4 * _MIN_MARGIN_READINGS
-        while not window.has_newest and lacks_later(window):
+        while not window.has_newest and needs_later(window):
             if is_sparse and (changes := self._list_changes(window, -1, _CHANGES_MARGIN_US)):
                 window = window.with_later(changes)
             else:
-                window = self._add_later(window, reading_count, skips=_is_long_run(window.numbers[-2:], 2))
+                window = self._add_later(window, reading_count, skip_run=_is_long_run(window.numbers[-2:], 2))
                 reading_count *= 2
         return window
 
@@ -215,26 +218,26 @@ class MarginReader:
         reading = (window.times[edge], window.numbers[edge])
         return self._reader.list_changes(self._series_id, reading, reading[0] + distance_us, _CHANGES_PER_MARGIN)
 
-    def _add_earlier(self, window: Window, reading_count: int, *, skips: bool) -> Window:
-        """Add readings before a window. With `skips`, those start with the first reading of the window's first run."""
+    def _add_earlier(self, window: Window, reading_count: int, *, skip_run: bool) -> Window:
+        """Add readings before a window. With `skip_run`, start at the first reading of the window's first run."""
         end_us = window.times[0]
-        if skips:
+        if skip_run:
             first_us, _ = self._find_run((end_us, window.numbers[0]))
             end_us = min(first_us + 1, end_us)
         readings = self._reader.list_last(self._series_id, end_us, reading_count)
         return window.with_earlier(readings, has_oldest=len(readings) < reading_count)
 
-    def _add_later(self, window: Window, reading_count: int, *, skips: bool) -> Window:
-        """Add readings after a window. With `skips`, those start with the last reading of the window's last run."""
+    def _add_later(self, window: Window, reading_count: int, *, skip_run: bool) -> Window:
+        """Add readings after a window. With `skip_run`, start at the last reading of the window's last run."""
         start_us = window.times[-1] + 1
-        if skips:
+        if skip_run:
             _, last_us = self._find_run((window.times[-1], window.numbers[-1]))
             start_us = max(last_us, start_us)
         readings = self._reader.list_first(self._series_id, start_us, MAX_TIME_US, reading_count)
         return window.with_later(readings, has_newest=len(readings) < reading_count)
 
     def _find_run(self, reading: Reading) -> tuple[int, int]:
-        """Return the times of the first and the last reading of the run that has a reading."""
+        """Return the times of the first and the last reading of the run that contains `reading`."""
         for first_us, last_us in self._long_runs:
             if first_us <= reading[0] <= last_us:
                 return first_us, last_us

@@ -1,1 +1,1 @@
-"""The path from a journal record to the points in a history's file."""
+"""Turning journal records into points, and writing those to a history's file."""

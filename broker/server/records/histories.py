@@ -11,7 +11,7 @@ from triplewire.broker.model import Query
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
 
 
-class HistoryOutline(NamedTuple):
+class HistoryInfo(NamedTuple):
     """A history's name, whether it records readings or states, and its query's predicates as N-Quads writes them."""
 
     name: str
@@ -20,8 +20,8 @@ class HistoryOutline(NamedTuple):
     has_variable_predicate: bool
 
 
-def outline_histories(config: Config) -> list[HistoryOutline]:
-    """Return the outline of each enabled history."""
+def describe_histories(config: Config) -> list[HistoryInfo]:
+    """Return a `HistoryInfo` for each enabled history."""
     analyze_query = choose_query_analyzer(config)
     assert analyze_query is not None, "a broker with a journal has the embedded store"
     outlines = []
@@ -29,5 +29,5 @@ def outline_histories(config: Config) -> list[HistoryOutline]:
         if history.is_enabled:
             terms = {pattern.predicate for pattern in analyze_query(Query(history.query)).triple_patterns}
             predicates = frozenset(str(term).encode() for term in terms if isinstance(term, NamedNode))
-            outlines.append(HistoryOutline(name, bool(history.time), predicates, len(predicates) < len(terms)))
+            outlines.append(HistoryInfo(name, bool(history.time), predicates, len(predicates) < len(terms)))
     return outlines

@@ -33,8 +33,8 @@ def check_request(request: HttpRequest, context: PartContext) -> None:
         raise UnsupportedOperation("this broker has no journal of its earlier updates: that needs --data")
 
 
-class Turnstile:
-    """A lock for requests that take much time or memory, with a limit on how many wait."""
+class RequestLock:
+    """A lock for requests that take much time or memory, with a limit on the number of waiting requests."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
@@ -42,7 +42,7 @@ class Turnstile:
 
     @contextlib.asynccontextmanager
     async def enter(self) -> AsyncIterator[None]:
-        """Run the block alone. Raise `TooManyRequests` if too many requests wait for that."""
+        """Hold the lock during the block. Raise `TooManyRequests` if too many requests are already waiting."""
         if self._request_count > _MAX_WAITING_REQUESTS:
             raise TooManyRequests(f"{self._request_count} requests read the journal already; try again later")
         self._request_count += 1
@@ -54,10 +54,10 @@ class Turnstile:
 
 
 class JournalView:
-    """The records up to one moment of a broker that has a data directory or is on Kafka. Create it with `open`.
+    """The records of the journal, in a data directory or in Kafka, up to a fixed point. Create the view with `open`.
 
     Attributes:
-        last_sequence: The last record at that moment.
+        last_sequence: The sequence number of the last record when the view was opened.
     """
 
     def __init__(self, source: RecordSource, last_sequence: int, canceled: threading.Event) -> None:
@@ -66,8 +66,8 @@ class JournalView:
         self._canceled = canceled
 
     @classmethod
-    async def open(cls, context: PartContext, on_core: Callable[[], None] = lambda: None) -> JournalView:
-        """Open the view between two writes, and call `on_core` at that same moment."""
+    async def open(cls, context: PartContext, on_open: Callable[[], None] = lambda: None) -> JournalView:
+        """Open the view between two writes, and call `on_open` on the core thread before the next write."""
         loop = asyncio.get_running_loop()
         dataset = context.engine.require_embedded_store().dataset
         canceled = threading.Event()
@@ -76,13 +76,13 @@ class JournalView:
         def open_on_core() -> CoreRequestOutcome:
             source = create_record_source(context, loop, lambda: _raise_if_set(canceled))
             views.append(cls(source, dataset.last_sequence_number, canceled))
-            on_core()
+            on_open()
             return CoreRequestOutcome()
 
         await context.engine.scheduler.call_on_core(open_on_core)  # which also waits until Kafka has the records
         return views[0]
 
-    async def read(self, first: int, last: int, since_ms: int, use: Callable[[Iterator[JournalRecord]], _T]) -> _T:
+    async def read(self, first: int, last: int, since_ms: int, consume: Callable[[Iterator[JournalRecord]], _T]) -> _T:
         """Pass the records `first` to `last` to a function on a thread, and return the function's result.
 
         Raises:
@@ -91,9 +91,9 @@ class JournalView:
 
         def read_on_thread() -> _T:
             if max(first, 1) > last:
-                return use(iter(()))
+                return consume(iter(()))
             with contextlib.closing(self._source.read_records(first, last, since_ms)) as records:
-                return use(self._stop_if_canceled(records))
+                return consume(self._stop_if_canceled(records))
 
         try:
             return await asyncio.to_thread(read_on_thread)

@@ -1,4 +1,4 @@
-"""The paths of this package. Its gates are imported at their first request, because most brokers never need them."""
+"""The routes for search and undo. Their gates are imported on first use, because most brokers never need them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _LazyGate:
 
 
 def add_record_routes(router: Router, context: PartContext, get_config: Callable[[], Config]) -> None:
-    """Add the paths, also to a broker without a journal, which then says so. `get_config` returns the settings."""
+    """Add the routes, which respond with an error if there is no journal. `get_config` returns the current settings."""
 
     def create_search_gate() -> HttpPathHandler:
         from .search_gate import RecordSearchGate

@@ -1,4 +1,4 @@
-"""The route behind `triplewire journal dump --url`. `broker/journal/search.py` has its request and response."""
+"""The route behind `triplewire journal dump --url`. `broker/journal/search.py` defines its request and response."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from triplewire.broker.wire.records import SEARCH_SUBPATH
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .reading import JournalView, Turnstile, check_request
+from .reading import JournalView, RequestLock, check_request
 
 
 class RecordSearchGate:
-    """The HTTP handler that searches the journal. A follower asks its leader."""
+    """The HTTP handler that searches the journal. A follower forwards the request to its leader."""
 
     def __init__(self, context: PartContext) -> None:
         self._context = context
-        self._turnstile = Turnstile()
+        self._request_lock = RequestLock()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with one page of records.
@@ -34,13 +34,13 @@ class RecordSearchGate:
         if (leader := self._context.replication.leader_forwarder) is not None:
             page = await leader.post_long_request(SEARCH_SUBPATH, search.encode())
         else:
-            async with self._turnstile.enter():
+            async with self._request_lock.enter():
                 page = await self._read_page(search)
         await response.send(200, RECORDS_MEDIA_TYPE, page)
 
     async def _read_page(self, search: RecordSearch) -> bytes:
         view = await JournalView.open(self._context)
-        # Later pages end at the same record, so that the search ends although updates go on.
+        # Later pages end at the same record, so that the search ends even while updates continue.
         last = view.last_sequence if search.up_to is None else min(search.up_to, view.last_sequence)
         search = replace(search, up_to=last)
         storage = self._context.engine.require_embedded_store().dataset.persistent_storage

@@ -1,8 +1,8 @@
 """The route behind `triplewire undo`.
 
-The broker keeps nothing between a preview and its confirmation. The confirmation names the last record that the
-preview knew, and the same records give the same plan (`broker/journal/undo_plan.py`). Only the leader, or the writer on
-Kafka, can apply that plan (`broker/update/undo.py`), so other brokers forward both requests.
+The broker keeps no state between a preview and its confirmation. The confirmation names the last record that the
+preview covered, and the same records give the same plan (`broker/journal/undo_plan.py`). Only the leader, or the writer
+on Kafka, can apply that plan (`broker/update/undo.py`), so other brokers forward both requests.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.sparql.authors import identify_author
 from triplewire.gates.sparql.idempotency import compute_request_fingerprint, read_idempotency_key
 
-from .histories import HistoryOutline, outline_histories
-from .reading import JournalView, Turnstile, check_request
+from .histories import HistoryInfo, describe_histories
+from .reading import JournalView, RequestLock, check_request
 from .undo_responses import describe_outcome, describe_plan
 
 
 class UndoGate:
-    """The HTTP handler that previews and applies an undo. `get_config` returns the settings in force."""
+    """The HTTP handler that previews and applies an undo. `get_config` returns the current settings."""
 
     def __init__(self, context: PartContext, get_config: Callable[[], Config]) -> None:
         self._context = context
         self._get_config = get_config
-        self._turnstile = Turnstile()
+        self._request_lock = RequestLock()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with the preview, or apply the undo and respond with its outcome.
@@ -74,8 +74,8 @@ class UndoGate:
         )
 
     async def _execute(self, undo: UndoRequest, update: Update | None) -> bytes:
-        async with self._turnstile.enter():
-            histories = await asyncio.to_thread(outline_histories, self._get_config())
+        async with self._request_lock.enter():
+            histories = await asyncio.to_thread(describe_histories, self._get_config())
             plan = await self._make_plan(undo, histories)
             if update is None:
                 document = await asyncio.to_thread(describe_plan, plan, undo.limit, histories)
@@ -84,7 +84,7 @@ class UndoGate:
             await asyncio.to_thread(plan.clear)
         return json.dumps(document).encode()
 
-    async def _make_plan(self, undo: UndoRequest, histories: list[HistoryOutline]) -> UndoPlan:
+    async def _make_plan(self, undo: UndoRequest, histories: list[HistoryInfo]) -> UndoPlan:
         view = await JournalView.open(self._context)
         last = view.last_sequence if undo.as_of is None else undo.as_of
         if (newest := max(undo.sequence, last)) > view.last_sequence:
@@ -94,8 +94,8 @@ class UndoGate:
             reading_predicates = [history.predicates for history in histories if history.has_readings]
             plan = UndoPlan(next(records), undo.on_conflict, reading_predicates)
             for record in records:
-                plan.follow(record)
-            plan.settle()
+                plan.add_later_record(record)
+            plan.resolve_conflicts()
             return plan
 
         try:
@@ -113,7 +113,7 @@ class UndoGate:
         try:
             # The listener gets exactly the writes that the view lacks.
             view = await JournalView.open(self._context, partial(pending.listen, listeners))
-            await view.read(plan.last_sequence + 1, view.last_sequence, plan.last_time_ms, pending.note_records)
+            await view.read(plan.last_sequence + 1, view.last_sequence, plan.last_time_ms, pending.track_records)
             result = await self._context.engine.scheduler.submit(
                 replace(update, author=author, planner=pending.compute_delta)
             )
@@ -124,7 +124,7 @@ class UndoGate:
 
 
 def _build_update(undo: UndoRequest, request: HttpRequest) -> Update:
-    """Return the update for a confirmed undo, still without its plan. Raise `Forbidden` if the client may send none."""
+    """Return the update for a confirmed undo, without its plan. Raise `Forbidden` if the client lacks the rights."""
     access = request.client_access
     access.require_scope(Scope.UPDATE)
     if access.rights.writable_graphs is not None:

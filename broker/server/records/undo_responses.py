@@ -11,13 +11,13 @@ from triplewire.broker.journal.undo_plan import UndoPlan
 from triplewire.broker.model import UpdateResult
 from triplewire.broker.update.undo import PendingUndo
 
-from .histories import HistoryOutline
+from .histories import HistoryInfo
 
 _MAX_QUAD_CHARS = 1000
 
 
-def describe_plan(plan: UndoPlan, limit: int, histories: Sequence[HistoryOutline]) -> dict[str, Any]:
-    """Build the preview of a settled plan."""
+def describe_plan(plan: UndoPlan, limit: int, histories: Sequence[HistoryInfo]) -> dict[str, Any]:
+    """Build the preview of a plan whose conflicts are resolved."""
     newer_lines = heapq.nsmallest(limit, plan.newer_lines)
     triggers = plan.trigger_records
     return {
@@ -40,7 +40,7 @@ def describe_plan(plan: UndoPlan, limit: int, histories: Sequence[HistoryOutline
 
 
 def describe_outcome(undo: PendingUndo, result: UpdateResult, limit: int) -> dict[str, Any]:
-    """Build the response to a confirmed undo. What an earlier request with the same key did is no longer known."""
+    """Build the response to a confirmed undo. A retry with the same idempotency key gets no counts or quads."""
     outcome = {"record": result.journal_sequence_number, "replayed": result.was_already_applied}
     if result.was_already_applied:
         return outcome
@@ -62,7 +62,7 @@ def _list_graphs(graphs: Collection[str], limit: int) -> dict[str, Any]:
     return {"count": len(graphs), "graphs": heapq.nsmallest(limit, graphs)}
 
 
-def _list_affected_histories(plan: UndoPlan, histories: Sequence[HistoryOutline]) -> dict[str, str]:
+def _list_affected_histories(plan: UndoPlan, histories: Sequence[HistoryInfo]) -> dict[str, str]:
     """Return the kind, "readings" or "states", of each history whose query has a predicate that the plan changes."""
     if not histories or not (predicates := plan.list_predicates()):
         return {}

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.clients.historic.loading.dataset_undo import leaves_readings, record_present_quads
-from triplewire.clients.historic.loading.history_undo import leaves_points
+from triplewire.clients.historic.loading.dataset_undo import has_unrepeated_readings, record_present_quads
+from triplewire.clients.historic.loading.history_undo import has_unreplaced_points
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
 from triplewire.clients.historic.part_files import NQuadsPartFiles
@@ -49,7 +49,7 @@ class ImportRecorder:
                     record.remove()
                     self._record = None
                 raise
-            self._warn(record, lambda earlier: leaves_readings(earlier, record, lookup))
+            self._warn(record, lambda earlier: has_unrepeated_readings(earlier, record, lookup))
 
     def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor) -> None:
         """Record an import into a history, before it stores anything. Raises `ConnectionLost`."""
@@ -61,7 +61,9 @@ class ImportRecorder:
 
         with _report_failure():
             if (record := self._open(parts, history, None)) is not None:
-                self._warn(record, lambda earlier: has_stored_points(earlier) and leaves_points(earlier, record))
+                self._warn(
+                    record, lambda earlier: has_stored_points(earlier) and has_unreplaced_points(earlier, record)
+                )
 
     def add_edits(self, edits: Iterable[str]) -> None:
         """Record the IDs of backfills that the broker has acknowledged."""

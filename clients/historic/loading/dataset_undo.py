@@ -1,9 +1,9 @@
-"""Removes the readings of a recorded import from the dataset, and keeps what others have stated too.
+"""Removes the readings of a recorded import from the dataset, except for quads that other sources also supplied.
 
-A dataset is a set, so it does not tell how many sources have stated a quad. The import *owns* a quad of a reading if
+A dataset is a set, so it does not tell how many sources supplied a quad. The import *owns* a quad of a reading if
 the dataset lacked that quad before the import. Undoing the import removes the quads that it owns, with two exceptions:
 
-- A quad that a later import has stated passes into the ownership of that import.
+- A quad that a later import also contains stays, and that import becomes its owner.
 - If someone has given an observation another value, the observation keeps the quads that this value needs.
 
 Other subjects, such as the descriptions of sensors, are never removed. Large sets hold the hashes of lines in place of
@@ -65,8 +65,8 @@ def record_present_quads(record: ImportRecord, lookup: QuadLookup) -> None:
     record.save_present_lines(select_stored_lines(select_shared_readings(record, lookup), lookup))
 
 
-def leaves_readings(earlier: ImportRecord, record: ImportRecord, lookup: QuadLookup) -> bool:
-    """Return whether the dataset has readings from an earlier import that the import `record` does not state."""
+def has_unrepeated_readings(earlier: ImportRecord, record: ImportRecord, lookup: QuadLookup) -> bool:
+    """Return whether the dataset has readings from an earlier import that the import `record` does not contain."""
     if not earlier.knows_present_lines:
         return False
     return _has_any_line(_exclude_lines(_read_owned_readings(earlier), _hash_lines(read_readings(record))), lookup)
@@ -75,7 +75,7 @@ def leaves_readings(earlier: ImportRecord, record: ImportRecord, lookup: QuadLoo
 def undo_import(
     record: ImportRecord, all_records: Sequence[ImportRecord], client: SparqlClient, retry_timeout_s: float
 ) -> int:
-    """Remove the quads that only this import has stated, and return their number. Repeat it after an interruption.
+    """Remove the quads that only this import supplied, and return their number. Call this again if it is interrupted.
 
     Raises:
         HistoryError: The import's quads are not known, or are not in this broker. Nothing was changed.
@@ -89,7 +89,7 @@ def undo_import(
         raise HistoryError(f"this broker has no readings of the import {record.id}, which went to {record.destination}")
     for other in all_records:
         if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history:
-            owned -= _hand_over_shared_lines(record, owned, other, lookup)
+            owned -= _transfer_shared_lines(record, owned, other, lookup)
 
     def delete(lines: Sequence[bytes]) -> None:
         for update in build_insert_updates(lines, operation=b"DELETE"):
@@ -99,15 +99,15 @@ def undo_import(
     return _Remover(owned, lookup, delete).remove_readings(record)
 
 
-def _hand_over_shared_lines(record: ImportRecord, owned: set[int], later: ImportRecord, lookup: QuadLookup) -> set[int]:
-    """Make a later import own the lines of `owned` that it has stated in this dataset, and return those."""
+def _transfer_shared_lines(record: ImportRecord, owned: set[int], later: ImportRecord, lookup: QuadLookup) -> set[int]:
+    """Make a later import own the lines of `owned` that it also loaded into this dataset, and return those."""
     shared = owned.intersection(map(hash, chain.from_iterable(read_readings(later))))
     if not shared:
         return shared
     # One broker can have several addresses, and an import can fail. Its other readings show whether it has arrived.
-    stated = _hash_lines(read_readings(record))
-    has_other_readings = any(_exclude_lines(read_readings(later), stated))
-    if has_other_readings and not _has_any_line(_exclude_lines(read_readings(later), stated), lookup):
+    record_hashes = _hash_lines(read_readings(record))
+    has_other_readings = any(_exclude_lines(read_readings(later), record_hashes))
+    if has_other_readings and not _has_any_line(_exclude_lines(read_readings(later), record_hashes), lookup):
         return set()
     if later.knows_present_lines:
         later.save_present_lines(line for line in later.read_present_lines() if hash(line) not in shared)
@@ -115,7 +115,7 @@ def _hand_over_shared_lines(record: ImportRecord, owned: set[int], later: Import
 
 
 class _Remover:
-    """A remover of the lines in `owned` from the dataset."""
+    """The deletion of an import's quads. `owned` has the hashes of the lines that may be deleted."""
 
     def __init__(self, owned: set[int], lookup: QuadLookup, delete: Callable[[Sequence[bytes]], None]) -> None:
         self._owned = owned
@@ -125,7 +125,7 @@ class _Remover:
 
     def remove_readings(self, record: ImportRecord) -> int:
         """Remove the results and then the observations of an import, and return the number of removed quads."""
-        # Any other quantity may describe a sensor, as its range does.
+        # A quantity that is not an observation's result may describe a sensor, for example its range.
         result_hashes = {hash(result) for _, result in read_result_links(record)}
         results = (
             lines

@@ -17,7 +17,7 @@ from .backfill import PointUploader, find_history
 from .import_log import ImportRecord
 
 
-def leaves_points(earlier: ImportRecord, record: ImportRecord) -> bool:
+def has_unreplaced_points(earlier: ImportRecord, record: ImportRecord) -> bool:
     """Return whether an earlier import has points that the import `record` does not replace."""
     return not set(_hash_keys_and_times(record)).issuperset(_hash_keys_and_times(earlier))
 
@@ -25,7 +25,7 @@ def leaves_points(earlier: ImportRecord, record: ImportRecord) -> bool:
 def undo_backfills(
     record: ImportRecord, all_records: Sequence[ImportRecord], client: SparqlClient, retry_timeout_s: float
 ) -> None:
-    """Undo an import into a history. Repeat it after an interruption.
+    """Undo an import into a history. Call this again if it is interrupted.
 
     Raises:
         HistoryError: The backfills cannot be undone in this broker. Nothing was changed.

@@ -3,11 +3,11 @@
 The broker does not know which file a reading came from. So each import leaves a folder in the user's state directory:
 
 - `record.json` has the fields of `ImportRecord`. It is written last.
-- `parts/` has the import's parts.
+- `parts/` has a copy of the import's part files.
 - `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
 - `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
 
-To undo an import safely, the log must have all later ones. It therefore forgets the oldest first.
+To undo an import safely, the log must have all later ones. It therefore deletes the oldest records first.
 """
 
 from __future__ import annotations
@@ -129,16 +129,16 @@ class ImportRecord:
 
     @property
     def knows_present_lines(self) -> bool:
-        """Whether the import could find out what the dataset had before it."""
+        """Whether it is known which of the import's quads were already in the dataset."""
         return (self.folder / _PRESENT_FILE).exists()
 
     def read_present_lines(self) -> Iterator[bytes]:
-        """Yield the quads that the import has stated but not added."""
+        """Yield the import's quads that were already in the dataset, as N-Quads lines."""
         with gzip.open(self.folder / _PRESENT_FILE) as lines:
             yield from lines
 
     def save_present_lines(self, lines: Iterable[bytes]) -> None:
-        """Replace the quads that the import has stated but not added. If `lines` raises, nothing changes."""
+        """Replace the list of quads that were already in the dataset. If `lines` raises, nothing changes."""
         temporary = self.folder / f"{_PRESENT_FILE}.{os.getpid()}"
         with gzip.open(temporary, "wb", compresslevel=1) as file:
             file.writelines(lines)
@@ -160,13 +160,13 @@ class ImportRecord:
         self.save()
 
     def save(self) -> None:
-        """Write the fields."""
+        """Write the fields to `record.json` atomically."""
         document = asdict(self)
         del document["folder"]
         write_atomically(self.folder / _RECORD_FILE, json.dumps(document).encode(), private=True)
 
     def remove(self) -> None:
-        """Forget the import."""
+        """Delete the import's folder from the log."""
         (self.folder / _RECORD_FILE).unlink(missing_ok=True)
         shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -190,7 +190,7 @@ class ImportLog:
     ) -> ImportRecord | None:
         """Return the record of an import that is about to run, and create it unless this is a further run.
 
-        Return None if the parts are remote or too large to be kept. The log then forgets all imports.
+        Return None if the parts are remote or too large to be kept. All records are then deleted.
         """
         records = self.list_records()
         size = _measure_parts(parts) if is_local_path(parts.directory) else MAX_BYTES + 1

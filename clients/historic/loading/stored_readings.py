@@ -43,14 +43,14 @@ class QuadLookup(Protocol):
         """Return whether any graph has an observation."""
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[str]:
-        """Return those of some IRIs that are observations, either in the default graph or in any named graph."""
+        """Return the `subjects` that are observations, either in the default graph or in any named graph."""
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[Quad]:
-        """Return the quads of some IRIs, either in the default graph or in all named graphs."""
+        """Return the quads of `subjects`, either in the default graph or in all named graphs."""
 
 
 class BrokerLookup:
-    """A `QuadLookup` for a running broker. Once the broker has answered, an outage is waited for as in a load."""
+    """A `QuadLookup` for a running broker. After the first response, failed queries are retried as during a load."""
 
     def __init__(self, client: SparqlClient, retry_timeout_s: float) -> None:
         self._client = client
@@ -63,12 +63,12 @@ class BrokerLookup:
         return bool(self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1"))
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
-        """Query which of some IRIs are observations."""
+        """Query which of `subjects` are observations."""
         rows = self._select_for_subjects(subjects, f"?s a {_OBSERVATION}", in_named_graphs=in_named_graphs)
         return [str(row["s"])[1:-1] for row in rows]
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
-        """Query the quads of some IRIs."""
+        """Query the quads of `subjects`."""
         rows = self._select_for_subjects(subjects, "?s ?p ?o", in_named_graphs=in_named_graphs)
         return [Quad(row["s"], row["p"], row["o"], row.get("g")) for row in rows]  # type: ignore[arg-type]
 
@@ -96,12 +96,12 @@ class StoreLookup:
         return next(self._store.quads_for_pattern(None, _TYPE, _OBSERVATION), None) is not None
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
-        """Return those of some IRIs that are observations."""
+        """Return the `subjects` that are observations."""
         quads = self.find_quads(subjects, in_named_graphs=in_named_graphs)
         return [str(quad.subject)[1:-1] for quad in quads if (quad.predicate, quad.object) == (_TYPE, _OBSERVATION)]
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
-        """Return the quads of some IRIs."""
+        """Return the quads of `subjects`."""
         return [
             quad
             for subject in subjects
@@ -172,7 +172,7 @@ def batch_readings(readings: Iterable[list[bytes]]) -> Iterator[list[list[bytes]
 
 
 def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> Store | None:
-    """Return what the dataset has about the subjects of some readings, or None if it has nothing."""
+    """Return a store with the dataset's quads about the subjects in `batch`, or None if there are none."""
     subjects = [get_subject(lines)[1:-1].decode() for lines in batch]
     named_count = len(_NAMED_GRAPH_REGEX.findall(b"".join(map(b"".join, batch))))
     quads: list[Quad] = []
@@ -193,7 +193,7 @@ def parse_lines(lines: Sequence[bytes]) -> dict[bytes, Quad]:
 
 
 def select_stored_lines(readings: Iterable[list[bytes]], lookup: QuadLookup) -> Iterator[bytes]:
-    """Yield the lines of some readings that the dataset has."""
+    """Yield those lines of `readings` that are in the dataset."""
     for batch in batch_readings(readings):
         if (stored := fetch_subjects(batch, lookup)) is not None:
             quads = parse_lines([line for lines in batch for line in lines])
