@@ -18,7 +18,10 @@ _XML_ENCODING_DECLARATION: Final = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*
 
 
 def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Return a text as UTF-8 without a byte order mark. The iteration raises `UnreadableFile` at an invalid byte."""
+    """Return a text as UTF-8 without a byte order mark.
+
+    The iteration raises `UnreadableFile` at an invalid byte of another encoding. Invalid UTF-8 is left to the parser.
+    """
     head, chunks = peek(chunks, _HEAD_BYTES)
     encoding, bom_length = detect_encoding(head)
     chunks = chain([next(chunks)[bom_length:]], chunks)

@@ -30,6 +30,7 @@ BENCHMARKS = {
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),
+    "meters": ("test_meter_reads.py", "", {}),
     "backfill": ("test_backfill.py", "", {}),
     "validation": ("test_validation.py", "", {}),
     "sizing": ("test_sizing.py", "", {}),
