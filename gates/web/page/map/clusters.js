@@ -87,12 +87,13 @@ function listPatches(places, spacing) {
   return patches.sort((a, b) => b.density - a.density || b.places.length - a.places.length || comparePositions(a, b));
 }
 
-/** Return the candidate that is nearest to a point. Ties are decided by position. */
-export function findNearest(candidates, point) {
+/** Return the nearest candidate to a point for which `accepts(candidate, point)` holds. Ties go to the left. */
+export function findNearest(candidates, point, accepts = () => true) {
   let [nearest, minDistance] = [undefined, Infinity];
   for (const candidate of candidates) {
     const distance = measureSquaredDistance(candidate, point);
-    if (distance < minDistance || (distance === minDistance && comparePositions(candidate, nearest) < 0)) {
+    const isNearer = distance < minDistance || (distance === minDistance && comparePositions(candidate, nearest) < 0);
+    if (isNearer && accepts(candidate, point)) {
       nearest = candidate;
       minDistance = distance;
     }
@@ -141,6 +142,13 @@ class SeedGrid {
     return Math.abs(cluster.x - place.x) < this.grid.width && Math.abs(cluster.y - place.y) < this.grid.height;
   }
 
+  /** Return whether a cluster touches every position in a patch. That spares a look at each of its places. */
+  touchesWholePatch(cluster, patch) {
+    const share = 1 - 1 / PATCHES_PER_MARKER;
+    const { width, height } = this.grid;
+    return Math.abs(cluster.x - patch.x) < share * width && Math.abs(cluster.y - patch.y) < share * height;
+  }
+
   /** Create and return an empty cluster at a place, unless its marker would touch another. */
   addIfFree(seed) {
     if (this.grid.listAround(seed).some(cluster => this.touches(cluster, seed))) return undefined;
@@ -153,6 +161,7 @@ class SeedGrid {
   /** Add a seed if some places of a patch are too far from all others. One is enough, because patches are small. */
   cover(patch) {
     const clusters = this.grid.listAround(patch);
+    if (clusters.some(cluster => this.touchesWholePatch(cluster, patch))) return;
     const freePlaces = patch.places.filter(place => !clusters.some(cluster => this.touches(cluster, place)));
     if (freePlaces.length > 0) this.addIfFree(findNearest(freePlaces, patch.center));
   }
@@ -160,12 +169,10 @@ class SeedGrid {
   /** Add the seeds that the places of some patches need, and put each place into the nearest cluster. */
   group(patches) {
     for (const patch of patches) this.cover(patch);
+    const touches = (cluster, place) => this.touches(cluster, place);
     for (const patch of patches) {
       const clusters = this.grid.listAround(patch);
-      for (const place of patch.places) {
-        const candidates = clusters.filter(cluster => this.touches(cluster, place));
-        findNearest(candidates, place).places.push(place);
-      }
+      for (const place of patch.places) findNearest(clusters, place, touches).places.push(place);
     }
   }
 }

@@ -10,28 +10,26 @@ const COLOR_MASK = 2 ** NEARNESS_SHIFT - 1;
 /** Picture to which dots of one size are added. */
 export class DotRaster {
   constructor(width, height, radius) {
-    Object.assign(this, { width, height, claims: new Uint32Array(width * height), reach: Math.floor(radius) });
-    // For each pixel of a dot, row by row: its nearness to the center, or 0 in the corners.
-    this.nearnesses = [];
-    for (let dy = -this.reach; dy <= this.reach; dy += 1) {
-      for (let dx = -this.reach; dx <= this.reach; dx += 1) {
-        this.nearnesses.push(Math.max(0, Math.ceil(radius ** 2 - dx ** 2 - dy ** 2)) << NEARNESS_SHIFT);
+    Object.assign(this, { width, height, claims: new Uint32Array(width * height) });
+    const reach = Math.floor(radius);
+    this.dotPixels = [];
+    for (let dy = -reach; dy <= reach; dy += 1) {
+      for (let dx = -reach; dx <= reach; dx += 1) {
+        const nearness = Math.ceil(radius ** 2 - dx ** 2 - dy ** 2);
+        if (nearness > 0) this.dotPixels.push({ dx, dy, nearness: nearness << NEARNESS_SHIFT });
       }
     }
   }
 
-  /** Add a dot at the pixel x, y. `rank` is below 100, and `colorIndex` below 256. */
+  /** Add a dot at the pixel x, y. `rank` is below 64, and `colorIndex` below 256. */
   add(x, y, rank, colorIndex) {
-    const { width, height, claims, reach, nearnesses } = this;
+    const { width, height, claims, dotPixels } = this;
     const rankAndColor = (rank << RANK_SHIFT) | colorIndex;
-    let index = 0;
-    for (let row = y - reach; row <= y + reach; row += 1) {
-      for (let column = x - reach; column <= x + reach; column += 1) {
-        const nearness = nearnesses[index++];
-        if (nearness === 0 || row < 0 || row >= height || column < 0 || column >= width) continue;
-        const pixel = row * width + column;
-        if ((rankAndColor | nearness) > claims[pixel]) claims[pixel] = rankAndColor | nearness;
-      }
+    for (let index = 0; index < dotPixels.length; index += 1) {
+      const { dx, dy, nearness } = dotPixels[index];
+      if (x + dx < 0 || x + dx >= width || y + dy < 0 || y + dy >= height) continue;
+      const pixel = (y + dy) * width + x + dx;
+      claims[pixel] = Math.max(claims[pixel], rankAndColor | nearness);
     }
   }
 

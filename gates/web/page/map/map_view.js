@@ -13,7 +13,7 @@ const MAX_LISTED_PROBLEMS = 4;
 const MAX_EXAMPLE_LENGTH = 40;
 const STREETS_HELP =
   "By default, this page loads nothing from other servers. To show streets, the broker's operator names a server of " +
-  "map tiles in the setting map.tile_url. The manual's page “Maps” has an example for OpenStreetMap.";
+  "map tiles in the setting map.tile_url. The manual's page “Dashboards and maps” has an example.";
 
 export class MapView extends DrawingView {
   constructor(label, settings) {
