@@ -170,7 +170,7 @@ def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: 
     time_us = parse_time(_remove_spaces(text), zone)  # XSD's forms, which include a date with an offset
     if time_us is None:
         try:
-            moment = parse_time_option(_remove_spaces(text))
+            moment = parse_time_option(text)  # with its spaces, because "08 00" need not be 08+00
         except ValueError as error:
             raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date") from error
         time_us = to_microseconds(moment if moment.tzinfo else moment.replace(tzinfo=zone))
