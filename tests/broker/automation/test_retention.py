@@ -220,7 +220,7 @@ def test_replaced_times_are_no_longer_watched():
     ("name", "value"),
     [
         *(("max_age", text) for text in ("30", "1y", "P1M", "P1Y", "PT0S", "-P1D", "P", "")),
-        *(("time_property", text) for text in ("resultTime", "sosa:resultTime", "<http://example.org/at>")),
+        *(("time_property", text) for text in ("resultTime", "sosa:resultTime", "<at>")),
         ("graphs", ["a graph"]),
     ],
 )
