@@ -82,7 +82,7 @@ def undo(
     """Take back the update in record SEQUENCE of a running broker's journal, and keep all later updates.
 
     The command shows what would change, and asks. The undo is a new update, which can be undone too. `triplewire
-    journal dump` finds the record.
+    journal search` finds the record.
     """
     endpoint = JournalEndpoint(url, path, access)
     request = UndoRequest(sequence, ConflictRule(on_conflict), limit=limit)
@@ -160,7 +160,7 @@ def _describe_outcome(outcome: dict[str, Any], sequence: int) -> Iterator[str]:
     if outcome["record"] is None:
         yield "nothing has changed"
     elif outcome["replayed"]:
-        yield f"record {outcome['record']} undoes record {sequence}; `triplewire journal dump` shows its changes"
+        yield f"record {outcome['record']} undoes record {sequence}; `triplewire journal search` shows its changes"
     else:
         counts = f"{format_count(outcome['added'], 'quad')} added, {outcome['removed']:,} removed"
         yield f"record {outcome['record']} undoes record {sequence}: {counts}"

@@ -502,7 +502,7 @@ def test_times_of_a_history_request(site):
     assert_meanings(find_first_point, TIMES)
 
 
-@pytest.mark.parametrize("words", ["archive query --from", "restore --at", "journal dump --since"])
+@pytest.mark.parametrize("words", ["archive query --from", "restore --at", "journal search --since"])
 def test_times_of_options(words):
     *names, option = words.split()
     command = reduce(lambda group, name: group.get_command(Context(group), name), names, cli)

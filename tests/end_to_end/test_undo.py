@@ -164,7 +164,7 @@ def site(tmp_path, mosquitto):
 def test_undo_brings_the_room_back_while_readings_arrive_and_pages_nobody(site, capsys):
     data = str(site.folder / "data")
     with site.receive_readings() as values:
-        assert cli.run(["journal", "dump", data, "--subject", "urn:room", "--format", "json"]) == 0
+        assert cli.run(["journal", "search", data, "--subject", "urn:room", "--format", "json"]) == 0
         records = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
         (mistake,) = [record["sequence"] for record in records if "Cellar" in str(record["removed"])]
         assert records[-1]["author"] == "inputs.sensors"

@@ -248,7 +248,7 @@ def warn_of_clock_anomaly(anomaly: str) -> None:
     """Warn that a time may have selected the wrong record, unless `anomaly` is empty."""
     if anomaly:
         print(
-            f"that may not be what you mean: {anomaly}.  `triplewire journal dump` shows the times of all records;"
+            f"that may not be what you mean: {anomaly}.  `triplewire journal search DIR` shows each record's time;"
             " --at takes a record's number, too",
             file=sys.stderr,
         )

@@ -20,11 +20,11 @@ from .backup import (
     print_backup_report,
     warn_of_clock_anomaly,
 )
-from .journal_dump import dump
+from .journal_dump import dump, search_records
 from .serve import config_option, config_override_option
 
 
-@click.group(cls=GroupWithLegacyCommands, commands=[dump, republish])
+@click.group(cls=GroupWithLegacyCommands, commands=[search_records, dump, republish])
 def journal() -> None:
     """Find and print a broker's past changes, or export its dataset, also while the broker runs.
 

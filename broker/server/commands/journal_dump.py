@@ -1,10 +1,10 @@
-"""The command `triplewire journal dump`, which finds and prints records of a data directory or a running broker."""
+"""The commands `triplewire journal dump` and `search`, which print the records of a journal."""
 
 from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -39,19 +39,45 @@ def _parse_time_ms(_: click.Context, __: click.Parameter, text: str | None) -> i
     return max(0, int(datetime.now(UTC).timestamp() * 1000) - age_ns // 1_000_000)
 
 
+_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
+_up_to_option = click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
+_format_option = click.option(
+    "--format",
+    "format_",
+    type=click.Choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    help="Format of the output.",
+)
+
+
+@click.command(short_help="Print the changes in order")
+@click.argument("directory", metavar="DIR", type=_DIRECTORY)
+@click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
+@_up_to_option
+@_format_option
+def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
+    """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record.
+
+    The command fails if the journal no longer has one of the records. To find a record, use `journal search`.
+    """
+    from triplewire.broker.journal.search import RecordSearch, search_directory
+
+    _print_records(search_directory(directory, RecordSearch(after, up_to)), format_)
+
+
 @click.command(
+    "search",
     cls=SectionedCommand,
-    short_help="Find changes, and print them in order",
+    short_help="Find changes by time, client or subject",
     epilog=format_examples(
-        "triplewire journal dump data --subject urn:kitchen --since 2d",
-        "triplewire journal dump --url https://broker.example --identity admin --client ann",
+        "triplewire journal search --data data --subject urn:kitchen --since 2d",
+        "triplewire journal search --url https://broker.example --identity admin --client ann",
     ),
 )
-@click.argument(
-    "directory", metavar="[DIR]", required=False, type=click.Path(exists=True, file_okay=False, path_type=Path)
-)
+@click.argument("directory", metavar="[DIR]", required=False, type=_DIRECTORY)
 @click.option("--after", type=int, metavar="N", help="Start after this record.  [with the oldest]")
-@click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
+@_up_to_option
 @click.option(
     "--since",
     metavar="TIME",
@@ -63,17 +89,10 @@ def _parse_time_ms(_: click.Context, __: click.Parameter, text: str | None) -> i
     "--client", metavar="NAME", help="Only the updates of this client, 'the owner', inputs.NAME or triggers.NAME."
 )
 @click.option("--subject", metavar="IRI", help="Only the quads with this subject, which can be a prefixed name.")
-@click.option(
-    "--format",
-    "format_",
-    type=click.Choice(["text", "json"]),
-    default="text",
-    show_default=True,
-    help="Format of the output.",
-)
+@_format_option
 @broker_options("Without DIR: the running broker.", several_urls=SeveralUrls.KEEP)
 @journal_path_option
-def dump(
+def search_records(
     *,
     directory: Path | None,
     after: int | None,
@@ -87,10 +106,10 @@ def dump(
     access: CredentialAndTlsOptions,
     path: str,
 ) -> None:
-    """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record.
+    """Print the matching records, as `journal dump` does.
 
-    The command reads the data directory DIR, also while its broker runs. Without DIR, it asks a running broker, which
-    can be a follower or on Kafka.
+    The command asks a running broker, which can be a follower or on Kafka. Given a data directory DIR, it reads that
+    instead, and needs no broker.
     """
     from triplewire.broker.journal.search import RecordSearch, search_directory
 
@@ -103,12 +122,18 @@ def dump(
         records = _search_broker(JournalEndpoint(url, path, access), search)
     else:
         records = search_directory(directory, search)
-    is_found = False
-    for record in records:
-        is_found = True
-        sys.stdout.write(_format_record_as_text(record) if format_ == "text" else _format_record_as_json(record))
-    if not is_found and (since, until, client, subject) != (None,) * 4:
+    if not _print_records(records, format_):
         print("no record in the journal matches", file=sys.stderr)
+
+
+def _print_records(records: Iterable[JournalRecord], format_: str) -> int:
+    """Print records in a format, and return their number."""
+    format_record = _format_record_as_text if format_ == "text" else _format_record_as_json
+    count = 0
+    for record in records:
+        sys.stdout.write(format_record(record))
+        count += 1
+    return count
 
 
 def _resolve_subject(name: str, directory: Path | None, url: str, access: CredentialAndTlsOptions) -> str:

@@ -1,4 +1,4 @@
-"""The route behind `triplewire journal dump --url`. `broker/journal/search.py` defines its request and response."""
+"""The route behind `triplewire journal search`. `broker/journal/search.py` defines its request and response."""
 
 from __future__ import annotations
 

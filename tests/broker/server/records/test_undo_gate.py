@@ -1,4 +1,4 @@
-"""`triplewire undo` and `triplewire journal dump` against running brokers."""
+"""`triplewire undo` and `triplewire journal search` against running brokers."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def undo(url, sequence, *options):
 
 def find(capsys, *arguments):
     capsys.readouterr()
-    assert cli.run(["journal", "dump", "--format", "json", *map(str, arguments)]) == 0
+    assert cli.run(["journal", "search", "--format", "json", *map(str, arguments)]) == 0
     return [json.loads(line) for line in capsys.readouterr().out.splitlines()]
 
 
