@@ -24,6 +24,8 @@ from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_o
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.commands.journal_requests import JournalEndpoint, journal_path_option
 
+from .backup import directory_argument
+
 if TYPE_CHECKING:
     from triplewire.broker.journal.search import RecordSearch
 
@@ -39,7 +41,6 @@ def _parse_time_ms(_: click.Context, __: click.Parameter, text: str | None) -> i
     return max(0, int(datetime.now(UTC).timestamp() * 1000) - age_ns // 1_000_000)
 
 
-_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
 _up_to_option = click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
 _format_option = click.option(
     "--format",
@@ -52,7 +53,7 @@ _format_option = click.option(
 
 
 @click.command(short_help="Print the changes in order")
-@click.argument("directory", metavar="DIR", type=_DIRECTORY)
+@directory_argument
 @click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @_up_to_option
 @_format_option
@@ -75,7 +76,9 @@ def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
         "triplewire journal search --url https://broker.example --identity admin --client ann",
     ),
 )
-@click.argument("directory", metavar="[DIR]", required=False, type=_DIRECTORY)
+@click.argument(
+    "directory", metavar="[DIR]", required=False, type=click.Path(exists=True, file_okay=False, path_type=Path)
+)
 @click.option("--after", type=int, metavar="N", help="Start after this record.  [with the oldest]")
 @_up_to_option
 @click.option(
