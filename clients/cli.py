@@ -34,6 +34,7 @@ EXIT_UNREACHABLE = 3
 EXIT_INTERRUPTED = 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire register` creates, or --token-file FILE"
+_REGISTRATION_HINT = "; an identity registers only once, and needs a section [clients.NAME] in the permissions"
 _ENCODING_HINT = "set PYTHONUTF8=1, and leave PYTHONIOENCODING unset"
 _POSIX_ONLY_MODULES = ("fcntl", "resource")
 _WINDOWS_HINT = "Windows can neither run a server nor open its data directory: use WSL or the container"
@@ -196,9 +197,9 @@ def _invoke_command(arguments: list[str]) -> object:
 
 
 def _describe_refusal(error: BrokerRefused) -> str:
-    has_named_identity = error.code == "not_authorized_identity"
-    if error.status == HTTP_UNAUTHORIZED and not has_named_identity and "triplewire register" not in error.description:
-        return f"{error}{_LOGIN_HINT}"
+    if error.status == HTTP_UNAUTHORIZED and "triplewire register" not in error.description:
+        hint = _REGISTRATION_HINT if error.code == "not_authorized_identity" else _LOGIN_HINT
+        return f"{error}{hint}"
     starts_with_code = error.description.lower().startswith(f"{error.code}:")
     return error.description if starts_with_code else str(error)
 

@@ -22,7 +22,6 @@ MAX_IDENTITY_CHARS = 256
 _MAX_IDENTITY_BYTES = 512
 NAME_RULE = f"1 to {MAX_IDENTITY_CHARS} printable characters, and at most {_MAX_IDENTITY_BYTES} bytes in UTF-8"
 _OWNER_HINT = ": without a permissions file, use `triplewire register --data DIR` on the broker's machine"
-_SECTION_HINT = ": it needs a section [clients.NAME] in the permissions, and one with `admin` must register locally"
 
 
 def is_valid_name(name: str) -> bool:
@@ -72,9 +71,7 @@ class RegistrationPolicy:
         allowed = self._mode_allows_identity(identity) and (local or Scope.ADMIN not in self.allowed_scopes(identity))
         if allowed or self.is_test_client(identity) or (by_owner and self._registration_mode != "closed"):
             return
-        hint = ""
-        if self._registration_mode == "listed":  # the same for all names, so that it does not reveal which are listed
-            hint = _SECTION_HINT if self._permissions.has_file else _OWNER_HINT
+        hint = _OWNER_HINT if self._registration_mode == "listed" and not self._permissions.has_file else ""
         raise Unauthorized(f"this identity is not allowed to register{hint}", code="not_authorized_identity")
 
     def is_reserved(self, identity: str) -> bool:

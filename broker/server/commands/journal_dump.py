@@ -52,7 +52,11 @@ _format_option = click.option(
 )
 
 
-@click.command(short_help="Print the changes in order")
+@click.command(
+    cls=SectionedCommand,
+    short_help="Print the changes in order",
+    epilog=format_examples("triplewire journal dump data --after 1200"),
+)
 @directory_argument
 @click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @_up_to_option
