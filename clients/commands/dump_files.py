@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from itertools import chain
 
@@ -50,8 +51,10 @@ def read_asserted_quads(
     """
     schema: list[Quad] = []
     markers = DumpMarkers()
-    if format_.supports_datasets:
+    if may_be_dump(file, format_):
         markers = DumpMarkers(_collect_schema(file.read_quads(format_), schema))
+    elif format_.supports_datasets:
+        deque(file.read_quads(format_), maxlen=0)  # only raises the errors
     quads = file.read_quads(format_, advance)
     if not markers.has_derived_graphs:
         yield from quads
