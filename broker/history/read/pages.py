@@ -299,9 +299,13 @@ class PageReader:
 
     def _check_filled_interval_count(self, series_range: tuple[int, int, int]) -> None:
         """Refuse to fill too many intervals, also in pages: a wrong `every` would turn one point into billions."""
+        max_span_us = MAX_ROWS * self._intervals.length_us
+        _, start_us, end_us = series_range
+        if end_us - start_us <= max_span_us:  # the usual case, which needs no lookups
+            return
         start_us, end_us = self._find_filled_span(*series_range)
         span_us = end_us - start_us
-        if span_us > MAX_ROWS * self._intervals.length_us:
+        if span_us > max_span_us:
             raise RequestTooLarge(
                 f"fill=previous would give a key more than {MAX_ROWS} rows; request a shorter range, "
                 f"or longer intervals with every={suggest_duration(span_us, MAX_ROWS)}"
