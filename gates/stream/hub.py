@@ -122,7 +122,8 @@ class StreamHub:
         while remaining:  # Terminates because validation rejects cycles.
             for name, stream in tuple(remaining.items()):
                 if all(other in self._streams_by_name for other in stream.of):
-                    self._create_stream(name, expand_stream_graphs(stream, self._get_prefixes()))
+                    config = expand_stream_graphs(stream, self._get_prefixes())
+                    self._create_stream(name, config, self._find_mirror_position_path(name))
                     del remaining[name]
         # Only now, when the readers protect the events that they have not processed before the restart.
         for managed in self._streams_by_name.values():
@@ -251,8 +252,8 @@ class StreamHub:
         if config.kind == "none" or len(self._streams_by_name) >= self._config.stream.streams:
             raise ConfigError(f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)")
 
-    def _create_stream(self, name: str, config: StreamConfig) -> None:
-        create_source = self._build_event_source_factory(name, config)
+    def _create_stream(self, name: str, config: StreamConfig, mirror_position_path: Path | None = None) -> None:
+        create_source = self._build_event_source_factory(name, config, mirror_position_path)
         graphs = find_source_graphs(
             name, config, self._list_query_graphs, lambda other: self._streams_by_name[other].stream.source_graphs
         )
@@ -321,14 +322,14 @@ class StreamHub:
         owner = f"{feed.source_id} {target.source_id}"
         return HistoryReader(feed, ReaderCheckpoint(path, owner, last_number, default=last_number))
 
-    def _find_mirror_position_path(self, name: str, config: StreamConfig) -> Path | None:
-        """Return the file for a mirror's position, or None if the mirror has no data directory or ends at a stop."""
-        if not self._config.store.data or self._config.streams.get(name) is not config:
+    def _find_mirror_position_path(self, name: str) -> Path | None:
+        """Return the file for a configured mirror's position, or None if the broker has no data directory."""
+        if not self._config.store.data:
             return None
         return Path(self._config.store.data) / STREAMS_FOLDER / f"{name}.seen"
 
     def _build_event_source_factory(
-        self, name: str, config: StreamConfig
+        self, name: str, config: StreamConfig, mirror_position_path: Path | None
     ) -> Callable[[Feed], MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None]:
         """Return a factory for the source of a stream's events: a query, other streams or another server.
 
@@ -348,8 +349,7 @@ class StreamHub:
             from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url
 
             upstream_url(name, config)
-            position_path = self._find_mirror_position_path(name, config)
-            return lambda target: RemoteStreamSource(target, self._config.paths, position_path)
+            return lambda target: RemoteStreamSource(target, self._config.paths, mirror_position_path)
         return lambda _: None
 
 
