@@ -1,9 +1,10 @@
 """Fast planner for an update that is one INSERT DATA or DELETE DATA block of any size.
 
-Theory of operation. The body of such a block is a TriG document if it has no directive, and either no braces or one
-GRAPH block around everything. It then goes straight to Oxigraph's TriG parser, and Python never tokenizes it. The quads
-are staged in batches as they are parsed, so other threads keep running. If the TriG parser rejects the body, this
-planner declines, and the general planner locates the error in the client's text.
+Theory of operation. Between braces, TriG allows no directives and makes the last dot optional, as SPARQL does. So such
+a block is a TriG document if its body has no braces, or one GRAPH block around everything. It then goes straight to
+Oxigraph's TriG parser, and Python never tokenizes it. The quads are staged in batches as they are parsed, so other
+threads keep running. If the TriG parser rejects the body, this planner declines, and the general planner locates the
+error in the client's text.
 """
 
 from __future__ import annotations
@@ -19,14 +20,7 @@ from pyoxigraph import BlankNode, Quad
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
-from triplewire.broker.sparql.long_texts import (
-    CHUNK_CHARS,
-    contains_any,
-    count_occurrences,
-    iter_chunks,
-    join_in_chunks,
-    slice_in_chunks,
-)
+from triplewire.broker.sparql.long_texts import CHUNK_CHARS, count_occurrences, slice_in_chunks
 from triplewire.broker.sparql.prologue import (
     LEADING_DECLARATIONS_REGEX,
     format_prefix_declarations,
@@ -37,18 +31,15 @@ from .staged import PendingQuadChanges
 from .templates import parse_trig
 from .validation import validate_update
 
-# A regular expression for the start of a GRAPH block. Compile it to ignore case.
-GRAPH_BLOCK_START_PATTERN = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
-
 # The body ends at the text's last brace. If a second operation follows, the body has braces that disqualify it.
 _INSERT_OR_DELETE_DATA_REGEX = re.compile(
     f"(?P<prologue>{LEADING_DECLARATIONS_REGEX})"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-_LEADING_GRAPH_BLOCK_REGEX = re.compile(rf"\s*{GRAPH_BLOCK_START_PATTERN}", re.IGNORECASE)
-_TRIG_DIRECTIVE_KEYWORDS = ("PREFIX", "BASE", "VERSION")
-_TRIG_DIRECTIVE_REGEX = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
+_LEADING_GRAPH_BLOCK_REGEX = re.compile(
+    r"\s*GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{", re.IGNORECASE
+)
 
 
 class InsertOrDeleteDataPlanner:
@@ -112,36 +103,28 @@ def _start_parsing_data_block(
     Return None for any other update. The parser may raise `SyntaxError`.
     """
     match = _INSERT_OR_DELETE_DATA_REGEX.fullmatch(sparql)
-    body = convert_body_to_trig(slice_in_chunks(sparql, *match.span("body"))) if match is not None else None
-    if match is None or body is None:
+    if match is None:
+        return None
+    body = slice_in_chunks(sparql, *match.span("body"))
+    chunks = _convert_body_to_trig(body)
+    if chunks is None:
         return None
     # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are unused.
     needs_defaults = len(body) > CHUNK_CHARS or any(map(body.__contains__, _list_prefixes(default_declarations)))
     prologue = f"{default_declarations if needs_defaults else ''} {match['prologue']}\n"
-    quads = parse_trig((prologue, body), base_iri)
+    quads = parse_trig((prologue, *chunks), base_iri)
     is_insert = match["kind"].upper() == "INSERT"
     return is_insert, quads if is_insert else _reject_blank_nodes(quads)
 
 
-def convert_body_to_trig(body: str) -> str | None:
-    """Convert the body of an INSERT DATA or DELETE DATA to TriG, or return None if its meaning might change."""
-    if contains_any(body, *_TRIG_DIRECTIVE_KEYWORDS) and any(
-        _TRIG_DIRECTIVE_REGEX.search(chunk) for chunk in iter_chunks(body)
-    ):
-        return None
+def _convert_body_to_trig(body: str) -> tuple[str, ...] | None:
+    """Return the body of an INSERT DATA or DELETE DATA as chunks of TriG, or None if its meaning might change."""
     brace_counts = count_occurrences(body, "{"), count_occurrences(body, "}")
     if brace_counts == (0, 0):
-        return _add_final_dot(body)
+        return "{", body, "\n}"  # The body may end in a comment.
     if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK_REGEX.match(body) and _last_nonspace_character(body) == "}":
-        return body
+        return (body,)
     return None
-
-
-def _add_final_dot(body: str) -> str:
-    if _last_nonspace_character(body) in {".", ""}:
-        return body
-    # The dot gets its own line, because the body may end in a comment.
-    return f"{body}\n." if len(body) <= CHUNK_CHARS else join_in_chunks((body, "\n."))
 
 
 def _last_nonspace_character(text: str) -> str:

@@ -15,7 +15,6 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import split_into_shape_and_constants
-from triplewire.broker.update.plain_data import convert_body_to_trig
 from triplewire.broker.update.templates import ConstantPlaceholder, QuadTemplate, parse_trig
 
 BASE = "http://localhost/"
@@ -201,29 +200,7 @@ def test_blank_nodes_can_be_serialized_as_prefixed_variables():
     assert reparsed.variables == ("made_0", "made_1")
 
 
-# --- plain data -------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("body", "plain"),
-    [
-        (":a :b :c", ":a :b :c\n."),
-        (":a :b :c . ", ":a :b :c . "),
-        (":a :b 1 # end.", ":a :b 1 # end."),
-        ("  ", "  "),
-        ("GRAPH :g { :a :b :c }", "GRAPH :g { :a :b :c }"),
-        ("graph<http://x/>{ :a :b :c . }", "graph<http://x/>{ :a :b :c . }"),
-        ("GRAPH :g { :a :b '}' }", None),
-        (":a :b '{'", None),
-        ("GRAPH :g { :a :b 1 } GRAPH :h { :a :b 2 }", None),
-        ("GRAPH :g { :a :b 1 } :a :b 2", None),
-        ("PREFIX x: <http://x/> x:a x:b x:c", None),
-        ("@base <http://x/> . <a> <b> <c>", None),
-        (":a :b 'a database, a prefixed word'", ":a :b 'a database, a prefixed word'\n."),
-    ],
-)
-def test_only_unambiguous_data_bodies_are_converted_to_trig(body, plain):
-    assert convert_body_to_trig(body) == plain
+# --- errors and chunks --------------------------------------------------------------------------------------------
 
 
 def test_syntax_error_does_not_repeat_a_long_token():

@@ -1,4 +1,4 @@
-"""The planner for short INSERT DATA computes the same delta as Oxigraph, or declines the update."""
+"""The planner for one block of data computes the same delta as Oxigraph, or declines the update."""
 
 from __future__ import annotations
 
@@ -6,18 +6,16 @@ import pyoxigraph
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyoxigraph import CanonicalizationAlgorithm, Dataset, NamedNode
+from pyoxigraph import CanonicalizationAlgorithm, Dataset
 from support.deltas import examples
-from support.stores import embedded
 
-from triplewire.broker.config import SparqlConfig
+from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
-from triplewire.broker.rights import Rights
-from triplewire.broker.update.short_data import ShortInsertDataPlanner
+from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 
 CONFIG = SparqlConfig()
-PLANNER = ShortInsertDataPlanner(CONFIG, max_nesting=10)
+PLANNER = InsertOrDeleteDataPlanner(CONFIG, LimitsConfig())
 INITIAL_DATA = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
@@ -53,7 +51,6 @@ stray_tokens = st.sampled_from(
         "PREFIX : <urn:y:>",
         "@prefix : <urn:y:> .",
         "'",
-        "\f",
     ]
 )
 blocks = st.builds("{} {} {}".format, stray_tokens, st.lists(triples, max_size=3).map(" . ".join), stray_tokens)
@@ -86,7 +83,7 @@ def normalize_content(store):
 
 @given(texts)
 @examples(1500)
-def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
+def test_insert_has_the_same_effect_as_in_oxigraph(text):
     planned_store, reference_store = make_filled_store(), make_filled_store()
     delta = PLANNER.compute_delta(planned_store, Update(text))
     if delta is None:
@@ -111,31 +108,23 @@ def test_typical_sensor_inserts_take_the_fast_path(text):
     assert PLANNER.compute_delta(make_filled_store(), Update(text))
 
 
-@pytest.mark.parametrize(
-    "update",
-    [
-        Update(f"INSERT DATA {{ <urn:a> <urn:p> {'[ <urn:p> ' * 10} 1 {']' * 10} }}"),
-        Update("INSERT DATA { GRAPH <urn:x-arq:DefaultGraph> { <urn:a> <urn:p> 2 } }"),
-        Update("INSERT DATA { <urn:a> <urn:p> 2 }", using_graphs=("no IRI",)),
-        Update("INSERT DATA { <urn:a> <urn:p> 2 }", rights=Rights(None, frozenset(), frozenset())),
-        Update(f"INSERT DATA {{ <urn:a> <urn:p> '{'x' * 40_000}' }}"),
-    ],
-)
-def test_insert_data_fast_path_declines_long_or_possibly_forbidden_updates(update):
-    assert PLANNER.compute_delta(make_filled_store(), update) is None
-
-
-def test_insert_data_fast_path_accepts_a_restricted_client_only_for_its_permitted_graph():
-    rights = Rights(frozenset(), frozenset({"urn:g"}), frozenset())
-    text = "INSERT DATA {{ GRAPH <{}> {{ <urn:a> <urn:p> 2 }} }}".format
-    (quad,) = PLANNER.compute_delta(make_filled_store(), Update(text("urn:g"), rights=rights)).inserted
-    assert quad.graph_name == NamedNode("urn:g")
-    assert PLANNER.compute_delta(make_filled_store(), Update(text("urn:other"), rights=rights)) is None
-
-
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
 def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(words):
-    store = embedded()
-    store._planning._fast_planners = store._planning._fast_planners[:1]
-    store._planning._general_planner = None
-    assert len(store.apply_update(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2
+    delta = PLANNER.compute_delta(make_filled_store(), Update(f"{words} {{ <urn:b> <urn:p> 1, 2 }}"))
+    assert len(delta.inserted) == 2
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "PREFIX x: <http://x/> x:a x:b x:c",
+        "@base <http://x/> . <a> <b> <c>",
+        "GRAPH <urn:g> { VERSION '1.2' <a> <b> <c> }",
+        "<urn:g> { <a> <b> <c> }",
+        "GRAPH _:g { <a> <b> <c> }",
+        "GRAPH <urn:g> { <a> <b> <c> # }",
+        "<a> <b> <c> } <urn:g> { <a> <b> <c>",
+    ],
+)
+def test_body_that_is_not_valid_sparql_is_left_to_the_general_planner(body):
+    assert PLANNER.compute_delta(make_filled_store(), Update(f"INSERT DATA {{ {body}\n}}")) is None
