@@ -123,10 +123,8 @@ def format_value(code: int, number: float | None, text: str | None) -> str:
     return f'"{_format_number(number)}"^^<{_NUMBER_DATATYPES[code]}>'
 
 
-def format_double(number: float | None) -> str:
+def format_double(number: float) -> str:
     """Return an aggregate as a cell of TSV results."""
-    if number is None:
-        return ""
     return f'"{_format_number(number).replace("inf", "INF")}"^^<{XSD}double>'
 
 

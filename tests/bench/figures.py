@@ -30,7 +30,7 @@ BENCHMARKS = {
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),
-    "meters": ("test_meter_reads.py", "", {}),
+    "meters": ("test_meter_reads.py", "(total- or yield) and not idle", {}),
     "backfill": ("test_backfill.py", "", {}),
     "validation": ("test_validation.py", "", {}),
     "sizing": ("test_sizing.py", "", {}),

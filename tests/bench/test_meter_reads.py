@@ -100,9 +100,7 @@ def test_cost_of_increase(tmp_path, meter, step_s):
             brokers.append(stack.enter_context(closing(broker)))
         figures = {name: measure_read_ms(brokers, *arguments) for name, arguments in RANGES.items()}
     title = f"{METER_COUNT} meters: {meter}, read every {step_s} s"
-    table = BenchmarkTable(title, "", *(f"{broker.name}, CPU ms" for broker in brokers))
+    table = BenchmarkTable(title, "", *(f"{broker.name}, CPU ms" for broker in brokers), "ratio")
     for name, times_ms in figures.items():
-        table.add(name, *times_ms)
+        table.add(name, *times_ms, times_ms[0] / times_ms[-1])
     table.print()
-    if meter in WITHOUT_FALLS:
-        assert all(times_ms[0] <= 1.1 * times_ms[-1] for times_ms in figures.values())

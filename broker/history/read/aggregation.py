@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import cached_property, lru_cache
 
 from triplewire.broker.history.points import MIN_TIME_US
 
@@ -15,10 +16,11 @@ from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
 from .summaries import KnownTime, SeriesScan, Summary
 
 _MAX_CLOCK_SKEW_US = 300 * 10**6
+_CACHED_INTERVAL_COUNT = 10_000
 _JUDGED_AGGREGATES = METER_AGGREGATES - {"difference"}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Aggregation:
     """The aggregates that one read asks for. A `series_range` is a series' ID, a start and an exclusive end."""
 
@@ -37,10 +39,15 @@ class Aggregation:
         # Sharing a step that a wrong clock ends in the far future would give a row to each interval until then.
         shared_until_us = self.now_us if selection.fill else MIN_TIME_US
         return merge_summaries(
-            summarize_steps(self._read_steps(series_range), self.intervals, start_us, end_us, shared_until_us),
+            summarize_steps(self._read_steps(series_range), self._find_interval, start_us, end_us, shared_until_us),
             self._summarize_beside_steps(series_range),
             assumes_no_use=not selection.fill or selection.max_hold_us is None,
         )
+
+    @cached_property
+    def _find_interval(self) -> Callable[[int], tuple[int, int]]:
+        """The lookup of an interval, with a cache, because all meters of a read ask for the same times."""
+        return lru_cache(_CACHED_INTERVAL_COUNT)(self.intervals.find_interval)
 
     def _read_steps(self, series_range: tuple[int, int, int]) -> Iterator[Steps]:
         reader, selection = self.snapshot.numbers, self.selection

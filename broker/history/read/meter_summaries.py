@@ -7,12 +7,11 @@ A step belongs to the interval that has its last microsecond. So a reading at mi
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from math import floor, log10
 
 from triplewire.broker.history.points import MAX_TIME_US
 
-from .intervals import Intervals
 from .meter_steps import Steps
 from .summaries import Summary
 
@@ -22,7 +21,11 @@ _NO_ROW = (MAX_TIME_US, Summary())
 
 
 def summarize_steps(
-    batches: Iterable[Steps], intervals: Intervals, start_us: int, end_us: int, shared_until_us: int
+    batches: Iterable[Steps],
+    find_interval: Callable[[int], tuple[int, int]],
+    start_us: int,
+    end_us: int,
+    shared_until_us: int,
 ) -> Iterator[tuple[int, Summary]]:
     """Yield the start and the `METER_AGGREGATES` of each interval that has a reading or a part of a step.
 
@@ -39,7 +42,7 @@ def summarize_steps(
                 position_us = times[first] - 1
             if position_us >= end_us:
                 break
-            interval_start_us, interval_end_us = intervals.find_interval(position_us)
+            interval_start_us, interval_end_us = find_interval(position_us)
             if interval_start_us != row_start_us:
                 if row_start_us is not None:
                     yield row_start_us, row

@@ -332,9 +332,12 @@ class PageReader:
 
 def _format_aggregates(values: Iterable[float | None]) -> str:
     """Write counts as integers and the other aggregates as doubles. Opposite overflows give NaN, which stays empty."""
-    return "\t".join(
-        [
-            str(value) if isinstance(value, int) else "" if value is None or math.isnan(value) else format_double(value)
-            for value in values
-        ]
-    )
+    cells = []
+    for value in values:
+        if value is None or math.isnan(value):
+            cells.append("")
+        elif isinstance(value, int):
+            cells.append(str(value))
+        else:
+            cells.append(format_double(value))
+    return "\t".join(cells)
