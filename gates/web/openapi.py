@@ -22,6 +22,7 @@ from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, RESTARTS
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
+from triplewire.broker.wire.records import UNDO_SUBPATH
 from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
@@ -202,6 +203,14 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                 ok=_describe_content({}, "application/octet-stream"),
                 parameters=[_describe_parameter("after", {"type": "integer", "minimum": 0})],
                 refusals=(404, 410),
+            )
+        },
+        paths.journal + UNDO_SUBPATH: {
+            "post": _build_operation(
+                "Preview or apply the undo of one record",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                body=_describe_content({"type": "object", "required": ["sequence"]}, _JSON_MEDIA_TYPE),
+                refusals=(404, 409, 410, 422, 500, 502),
             )
         },
     }

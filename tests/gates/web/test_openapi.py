@@ -62,6 +62,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/history/{name}/undo",
         "/history/{name}/edits",
         "/journal",
+        "/journal/undo",
         "/",
         "/health",
         "/subscriptions",
