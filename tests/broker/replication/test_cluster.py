@@ -35,6 +35,7 @@ from support.sharing import (
     send_update,
     wait_for_updates,
 )
+from support.undoing import post_undo
 from support.waiting import wait_until
 from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
@@ -79,6 +80,24 @@ def get_delivered_rows(webhook):
 
 def query_status(broker, token):
     return httpx.get(f"{broker.http}/query", params={"query": "ASK {}"}, headers=token, timeout=60).status_code
+
+
+def test_replica_forwards_only_an_administrators_undo_and_names_the_author(sharing, tmp_path):
+    enable_security(sharing, tmp_path)
+    set_new_cluster_key(sharing, tmp_path)
+    writer = sharing.start()
+    operator = sharing.headers = log_in(writer, register(writer, "operator"))
+    replica = sharing.start()
+    sensor = log_in(replica, register(replica, "sensor"))
+    form = {"update": "INSERT DATA { GRAPH <urn:own> { <urn:s> <urn:p> 1 } }"}
+    httpx.post(f"{replica.http}/update", data=form, headers=sensor, timeout=60).raise_for_status()
+    mistake = 1
+    assert post_undo(replica, sensor, sequence=mistake, as_of=mistake).status_code == 403
+    preview = post_undo(replica, operator, sequence=mistake).json()
+    assert preview["author"] == "sensor"
+    outcome = post_undo(replica, operator, sequence=mistake, as_of=preview["as_of"]).json()
+    assert outcome["removed"] == 1
+    assert post_undo(writer, operator, sequence=outcome["record"]).json()["author"] == "operator"
 
 
 def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, tmp_path):

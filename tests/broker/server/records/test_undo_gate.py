@@ -157,6 +157,22 @@ def test_search_continues_over_several_pages(site, capsys):
 
 
 @pytest.mark.slow
+@pytest.mark.slow
+def test_undo_on_the_disk_engine_outlasts_a_kill(tmp_path):
+    arguments = ("--data", str(tmp_path / "data"), "--set=store.engine=disk")
+    broker = RunningBroker.start(*arguments, memory=False)
+    try:
+        update(broker, "INSERT DATA { :room :shape [ :area 20 ] GRAPH :g { :room :t 1 } }")
+        before = dataset(broker)
+        assert undo(broker.http, read_sequence(update(broker, "DROP ALL")), "--yes") == 0
+        assert dataset(broker) == before
+        broker.kill()
+        broker = RunningBroker.start(*arguments, memory=False)
+        assert dataset(broker) == before
+    finally:
+        broker.stop()
+
+
 def test_broker_without_a_journal_says_so(fresh_broker, oxigraph, capsys):
     endpoints = f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
     remote = RunningBroker.start(*endpoints, memory=False)
