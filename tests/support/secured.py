@@ -84,9 +84,10 @@ class SecuredBroker:
             log = self.running.log
             sensitive_texts = {token.rpartition(".")[2] for token in self.tokens} | set(self._secrets.values())
             leaked = [secret for secret in sensitive_texts if secret in log]
-            status = self.running.stop()
-            assert not leaked, "a token or secret is in the log"
-            assert status == 0
+            with self.running.log_path.open(encoding="utf-8", errors="replace") as log_file:  # `stop` deletes it
+                status = self.running.stop()
+                assert not leaked, "a token or secret is in the log"
+                assert status == 0, f"the broker exited with {status}:\n{log_file.read()[-4000:]}"
 
     def secret(self, identity: str) -> str:
         """Return an identity's client secret, registering the identity on first use."""

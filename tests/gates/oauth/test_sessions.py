@@ -9,12 +9,11 @@ import shutil
 import sqlite3
 import stat
 import time
-from pathlib import Path
 
 import jwt
 import pytest
-from support.requirements import missing
 from support.secured import SecuredBroker
+from support.wrong_clock import WrongClock
 
 from .browsers import INSERT, Browser, bearer, query, revoke
 
@@ -141,24 +140,10 @@ def test_refusal_of_an_origin_shows_the_host_header_that_differs(secured):
 @contextlib.contextmanager
 def start_with_clock(directory):
     """Yield a broker, and a function that sets the offset of its clock."""
-    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
-    if library is None:
-        missing("libfaketime")
-    clock, next_clock = directory / "clock", directory / "next-clock"
-    env = {
-        "LD_PRELOAD": str(library),
-        "FAKETIME_TIMESTAMP_FILE": str(clock),
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
-
-    def set_clock(offset):
-        next_clock.write_text(offset)
-        next_clock.replace(clock)
-
-    set_clock("+0")
-    with SecuredBroker(directory, env=env) as broker:
-        yield broker, set_clock
+    clock = WrongClock(directory / "clock")
+    # A fork can inherit the lock of libfaketime while a thread holds it.
+    with SecuredBroker(directory, "scheduler.reader_isolation=thread", env=clock.env) as broker:
+        yield broker, clock.set
 
 
 @pytest.mark.slow
