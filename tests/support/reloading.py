@@ -17,9 +17,10 @@ from .waiting import wait_until
 
 
 def write_settings(path, sections):
-    """Write a settings file, with an old time, because a reload would wait for a new file to stop changing."""
-    path.write_text(as_toml(build_section(Config, sections), Config(), with_secrets=True))
-    os.utime(path, (0, 0))
+    """Write a settings file without the defaults, some of which an earlier release would not know."""
+    lines = as_toml(build_section(Config, sections), Config(), with_secrets=True).splitlines(keepends=True)
+    path.write_text("".join(line for line in lines if line.startswith("[") or "  # default: " in line))
+    os.utime(path, (0, 0))  # a reload would wait for a new file to stop changing
 
 
 class ReloadableBroker:
