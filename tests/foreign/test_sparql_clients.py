@@ -135,6 +135,7 @@ def test_sparqlwrapper_receives_select_results_as_csv_and_tsv(endpoint: str, wan
 
 
 @pytest.mark.filterwarnings("ignore:ConjunctiveGraph is deprecated:DeprecationWarning")
+@pytest.mark.filterwarnings("ignore:Dataset.default_context is deprecated:DeprecationWarning")  # rdflib's N3 parser
 @pytest.mark.parametrize("wanted", [RDFXML, XML, TURTLE, N3, JSONLD])
 def test_sparqlwrapper_reads_construct_results_in_each_format(endpoint: str, wanted: str) -> None:
     client = wrapper(
