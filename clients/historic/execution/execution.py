@@ -44,7 +44,7 @@ from .records import (
 )
 from .statements import QuadColumns, build_subject_quads_record
 from .term_maps import RdfTermColumn, RdfTermColumnBuilder
-from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringColumnBuilder
+from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringColumnBuilder, select_where
 from .unpivot import POSITION_COLUMN, UnpivotedText
 
 _IS_ROW_VALID_COLUMN: Final = "_ok"
@@ -88,7 +88,7 @@ class MappedRows:
 
     def select_valid_rows(self) -> DataFrame:
         """Return the rows that are not rejected, with only the table's columns."""
-        return self.dataframe.where(F.col(_IS_ROW_VALID_COLUMN)).select(*self.source_table.dataframe.columns)
+        return select_where(self.dataframe, F.col(_IS_ROW_VALID_COLUMN), *self.source_table.dataframe.columns)
 
 
 def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from pyspark.sql import DataFrame
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.plan import MappingExpression, QuadMappingRule, SourceJoin
@@ -21,7 +21,7 @@ from .execution import MappedRows, build_terms_from_own_row, check_rule_precondi
 from .records import NQUADS_LINE_COLUMN, records_from_nquads_lines
 from .statements import join_terms_into_nquads
 from .term_maps import RdfTermColumn, RdfTermColumnBuilder
-from .texts import StringColumnBuilder
+from .texts import StringColumnBuilder, select_where
 
 _TERM_NAMES: Final = ("subject", "predicate", "object", "graph")
 
@@ -56,9 +56,7 @@ def _select_children(
     has_inputs = check_rule_preconditions(builder, rule)
     # Start again from the table's columns, because the new intermediate columns reuse the names of the earlier ones.
     frame = builder.text_builder.intermediate_columns.add_to_dataframe(rows.select_valid_rows())
-    if has_inputs is not None:
-        frame = frame.where(has_inputs)
-    return _select_distinct_combinations(frame, columns)
+    return _select_distinct_combinations(frame, F.lit(True) if has_inputs is None else has_inputs, columns)
 
 
 def _select_parents(
@@ -70,16 +68,18 @@ def _select_parents(
     columns = {"object": term} | _build_keys(builder, keys)
     is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true([flag for _, flag in term.rejection_conditions])
     frame = builder.text_builder.intermediate_columns.add_to_dataframe(parent.dataframe)
-    return _select_distinct_combinations(frame.where(is_valid), columns)
+    return _select_distinct_combinations(frame, is_valid, columns)
 
 
 def _build_keys(builder: RdfTermColumnBuilder, keys: Sequence[MappingExpression]) -> dict[str, RdfTermColumn]:
     return {f"key{number}": builder.build_join_key(key) for number, key in enumerate(keys)}
 
 
-def _select_distinct_combinations(frame: DataFrame, columns: Mapping[str, RdfTermColumn]) -> DataFrame:
-    """Return one row for each distinct combination of the values in `columns`, without those that have a null."""
-    frame = frame.select(*[column.term.alias(name) for name, column in columns.items()])
+def _select_distinct_combinations(
+    frame: DataFrame, condition: Column, columns: Mapping[str, RdfTermColumn]
+) -> DataFrame:
+    """Return the distinct combinations of `columns` in the rows that meet `condition`, except those with a null."""
+    frame = select_where(frame, condition, *[column.term.alias(name) for name, column in columns.items()])
     for name, column in columns.items():
         if column.is_array:
             frame = frame.withColumn(name, F.explode(name))

@@ -38,7 +38,7 @@ from .hour_order import (
     find_dst_ambiguous_columns,
     find_rows_in_second_occurrence,
 )
-from .texts import StringColumnBuilder
+from .texts import StringColumnBuilder, select_where
 from .timestamps import (
     is_dst_ambiguous_time,
     normalize_time_text,
@@ -129,8 +129,9 @@ def _collect_rows_near_dst_end(
     is_near = [
         is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), F.col("zone")) for hours in (-1, 0, 1)
     ]
-    near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
-    rows = near_rows.select(
+    rows = select_where(
+        frame,
+        is_near[0] | is_near[1] | is_near[2],
         FILE_URI_COLUMN,
         FILE_SPLIT_OFFSET_COLUMN,
         ROW_INDEX_COLUMN,

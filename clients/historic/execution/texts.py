@@ -92,6 +92,15 @@ class IntermediateSparkColumns:
         return frame
 
 
+def select_where(frame: DataFrame, condition: Column, *columns: Column | str) -> DataFrame:
+    """Select `columns` of the rows that meet a condition on intermediate columns.
+
+    Spark 4.0 moves a `where` before those columns, and repeats their expressions for each use, so that it parses
+    each line hundreds of times. No filter is moved past the generator here, not even a later one.
+    """
+    return frame.select(F.inline(F.when(condition, F.array(F.struct(*columns)))))
+
+
 @dataclass(frozen=True)
 class StringColumnBuilder:
     """A builder of the Spark columns that evaluate a mapping's fields, templates and lookups as strings.

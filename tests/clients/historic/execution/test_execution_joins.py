@@ -9,7 +9,9 @@ from functools import reduce
 import pytest
 from support.joined_readings import SENSOR_COUNT, write_joined_readings
 from support.record_lines import lines_in
+from support.spark import describe_plans
 
+from triplewire.clients.historic import map_to_quads
 from triplewire.clients.historic.execution.execution import (
     apply_mapping_rules,
     build_quad_records,
@@ -138,3 +140,9 @@ def test_join_makes_each_quad_once_although_both_sides_repeat_their_keys(spark, 
     report = run_mapping(spark, mapping, {}, str(tmp_path / "out"))
     assert (report.rows, report.quads) == (row_count, 3 * row_count + SENSOR_COUNT)
     assert report.duplicates == row_count - SENSOR_COUNT, "only the types of the sensors are repeated"
+
+
+def test_each_side_of_a_join_parses_its_lines_once(spark, tmp_path):
+    mapping = write_joined_readings(tmp_path, 1, 1)
+    plan = describe_plans(map_to_quads(spark, mapping).quads).partition("== Physical Plan ==")[2]
+    assert plan.count("from_csv(") == 5, "once for the rules without a join, and twice for each of the two joins"

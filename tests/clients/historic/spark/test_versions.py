@@ -21,6 +21,7 @@ TESTS_FOR_OLDEST_VERSION = (
     "sources/test_positions.py",
     "sources/test_parquet_files.py",
     "sources/test_shared_files.py",
+    "execution/test_execution_joins.py",
     "test_mapping_run.py",
     "../commands/history/test_backfill.py::test_points_equal_those_of_the_quads_and_the_same_rows_are_rejected",
     "parts/test_parts.py",
