@@ -64,6 +64,18 @@ def test_long_texts_wrap_and_show_their_language(page, empty_broker, axe):
     assert page.evaluate("axe.run(document, { runOnly: ['label-content-name-mismatch'] })")["violations"] == []
 
 
+def test_badges_do_not_squeeze_a_long_title_on_a_phone(page, empty_broker):
+    title = "Fracture Weathering, Glen Canyon, Utah, September 1961"
+    insert(empty_broker, f'hq:print a hq:E22_Man-Made_Object ; rdfs:label "{title}"')
+    open_resource(page, "print")
+    page.set_viewport_size({"width": 390, "height": 800})
+    header = page.locator(".resource-view > .view-header")
+    expect(header).to_contain_text("E22_Man-Made_Object")
+    heading = header.get_by_role("heading", name=title).bounding_box()
+    assert heading["width"] > 280
+    assert heading["x"] > header.bounding_box()["x"], "the title stays beside the back button"
+
+
 def test_switch_shows_iris_and_datatypes_also_on_the_next_page(page, empty_broker):
     insert(empty_broker, "hq:a hq:next hq:b . hq:b hq:size 5")
     open_resource(page, "a")
