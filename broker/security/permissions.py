@@ -210,6 +210,14 @@ class Permissions:
         entries = self._parsed_permissions.entries_by_client_id
         return [name for name, entry in entries.items() if entry.is_from_identity_provider is None]
 
+    def list_granted_updates(self) -> set[str]:
+        """Return the names of the updates that any section lists in `run`."""
+        table = self._parsed_permissions
+        sections = [table.default_permissions, table.anonymous_permissions or _NO_PERMISSIONS]
+        sections += table.permissions_by_group.values()
+        sections += (entry.own_permissions for entry in table.entries_by_client_id.values())
+        return {name for _, rights in sections for name in rights.runnable_updates or ()}
+
     def warn_of_withheld_streams(self, source_graphs: Mapping[str, GraphSet], *, has_provider: bool) -> None:
         """Log the sections that allow all streams by default, but not the graphs of some. The keys are stream names."""
         table = self._parsed_permissions
@@ -243,7 +251,12 @@ class Permissions:
             table = _parse_permissions_document(document, graphs).extend_rights(self._source_graphs)
         except ConfigError as error:
             raise ConfigError(f"{path}: {error}") from error
-        return replace(table, warnings=tuple(f"{path}: {text}" for text in graphs.warning_by_name.values()))
+        warnings = list(graphs.warning_by_name.values())
+        if table.anonymous_permissions is None and any(document.get("anonymous", {}).values()):
+            warnings.append(
+                'anonymous.scopes: without a scope, no graph is public; add scopes = ["query", "subscribe"]'
+            )
+        return replace(table, warnings=tuple(f"{path}: {text}" for text in warnings))
 
     def _find_entry(self, client_id: str, *, is_provider_token: bool) -> _ClientPermissionEntry | None:
         entry = self._parsed_permissions.entries_by_client_id.get(client_id)

@@ -51,6 +51,10 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
                 Path(security.permissions), select_source_graphs(config), prefixes=config.sparql.prefixes
             )
             problems.warnings += permissions.warnings
+            for name in sorted(permissions.list_granted_updates().difference(config.updates)):
+                problems.warnings.append(
+                    f"{security.permissions}: `run` lists {name!r}, but there is no [updates.{name}]"
+                )
     with problems.collect():
         RegistrationPolicy(security, Permissions())
     with problems.collect():

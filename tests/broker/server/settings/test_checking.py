@@ -288,3 +288,23 @@ def test_settings_and_reads_of_a_history_accept_each_spelling_of_a_duration(relo
     set_value(broker, "a", 1)
     for text in texts:
         assert len(read_points(broker, "h0", every=text)) == 1
+
+
+@pytest.mark.parametrize(
+    ("permissions", "subjects"),
+    [
+        ('[anonymous]\nread = ["*"]', ["anonymous.scopes"]),
+        ('[anonymous]\nread = ["*"]\nscopes = ["query"]', []),
+        ("[anonymous]\nread = []", []),
+        ('[anonymous]\nrun = ["move"]\n[default]\nrun = ["*"]', []),
+        ('[anonymous]\nrun = ["a"]\n[default]\nrun = ["b"]', ["updates.a", "updates.b"]),
+        ('[clients.ann]\nrun = ["move", "a"]\n[groups.editor]\nrun = ["a", "b"]', ["updates.a", "updates.b"]),
+    ],
+)
+def test_permissions_without_effect_get_a_warning(tmp_path, permissions, subjects):
+    path = tmp_path / "permissions.toml"
+    path.write_text(permissions)
+    security = ["security.enabled=true", "security.directory=keys", f"security.permissions={path}"]
+    config = load(environment={}, overrides=[*security, "updates.move.update=INSERT DATA { <urn:a> <urn:p> 1 }"])
+    for subject, warning in zip(subjects, check_settings(config).warnings, strict=True):
+        assert subject in warning
