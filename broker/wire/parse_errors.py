@@ -8,6 +8,9 @@ from triplewire.broker.errors import TermTooLong
 
 _MAX_REASON_CHARS = 300
 _POSITION_REGEX = re.compile(r"^Parser error [^:]*: ")
+# In N-Triples and N-Quads, Oxigraph takes any text in place of the final dot for the subject of another triple.
+_BAD_SUBJECT_REASON = "The subject of a triple must be an IRI or a blank node"
+_STRAY_TEXT_REASON = "Expected a final dot or a valid subject; a quote within a string needs a backslash"
 
 
 def describe_parse_error(error: Exception, *, with_position: bool = True) -> str:
@@ -19,4 +22,6 @@ def describe_parse_error(error: Exception, *, with_position: bool = True) -> str
     if "LoadDocumentCallback" in error.msg:
         return "it links to a @context that is not fetched here: write the context into the document"
     reason = _POSITION_REGEX.sub("", error.msg)[:_MAX_REASON_CHARS]
+    if reason == _BAD_SUBJECT_REASON and error.offset != 1:
+        reason = _STRAY_TEXT_REASON
     return f"line {error.lineno}, column {error.offset}: {reason}" if error.lineno and with_position else reason
