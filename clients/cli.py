@@ -33,8 +33,13 @@ EXIT_USAGE = 2
 EXIT_UNREACHABLE = 3
 EXIT_INTERRUPTED = 130
 HTTP_UNAUTHORIZED = 401
-_LOGIN_HINT = "; give --identity NAME, which `triplewire register` creates, or --token-file FILE"
-_REGISTRATION_HINT = "; an identity registers only once, and needs a section [clients.NAME] in the permissions"
+_LOGIN_HINT = (
+    "; give --identity NAME, which `triplewire register` creates, --token-file FILE, or the owner's --data DIR"
+)
+_REGISTRATION_HINT = (
+    "; an identity registers only once, and only if security.registration allows it, "
+    "which by default takes a section [clients.NAME] in the permissions"
+)
 _ENCODING_HINT = "set PYTHONUTF8=1, and leave PYTHONIOENCODING unset"
 _POSIX_ONLY_MODULES = ("fcntl", "resource")
 _WINDOWS_HINT = "Windows can neither run a server nor open its data directory: use WSL or the container"

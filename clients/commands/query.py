@@ -171,7 +171,7 @@ def update(
         counts = _read_quad_counts(reply.body)
         print("update applied" if counts is None else f"{counts.added:,} added, {counts.removed:,} removed")
     elif warns_if_unchanged and _read_quad_counts(reply.body) == QuadCounts(0, 0):
-        print("note: the update has changed nothing that this client may read", file=sys.stderr)
+        print("note: the update ran, but has changed nothing in the graphs that this client may read", file=sys.stderr)
 
 
 def _read_quad_counts(body: bytes) -> QuadCounts | None:

@@ -179,4 +179,4 @@ def _list_items(items: dict[str, Any], template: str, member: str = "quads") -> 
     for item in items[member]:
         yield f"  {template.format(item)}"
     if hidden_count := items["count"] - len(items[member]):
-        yield f"  ... and {hidden_count:,} more (--limit)"
+        yield f"  ... and {format_count(hidden_count, 'more ' + member.removesuffix('s'))} (--limit)"

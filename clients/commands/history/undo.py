@@ -42,6 +42,8 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     if not ids:
         for record in records:
             print(*map(escape_control_characters, _describe_import(record)), sep="  ")
+        if not records:
+            print("there are no imports of readings to undo; to correct a register, import it again", file=sys.stderr)
         return
     if unknown := set(ids) - {record.id for record in records}:
         raise click.UsageError(f"there is no import {min(unknown)}; `triplewire import undo` lists the imports")
