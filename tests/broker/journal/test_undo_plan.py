@@ -116,6 +116,14 @@ def test_change_after_the_preview_is_left_alone(broker, rule, moment):
     assert not broker.store.dataset.pre_write_listeners
 
 
+def test_value_that_is_set_again_after_the_preview_is_not_removed(broker):
+    plan = broker.preview(broker.write("INSERT DATA { :a :p 1, 2 }"))
+    broker.write("DELETE DATA { :a :p 1 }")
+    broker.write("INSERT DATA { :a :p 1 }")
+    broker.confirm(plan)
+    assert broker.read_values() == {"a p 1"}
+
+
 def test_abandoned_undo_is_refused(broker):
     pending = PendingUndo(broker.preview(broker.write(format_step("+1"))))
     pending.close()

@@ -88,6 +88,7 @@ def test_update_with_a_password_is_forwarded_with_the_rights_and_the_name_of_its
     assert_rights_apply_to_updates(follower, basic_header(operator), basic_header(sensor), admin_path_status=401)
 
 
+@pytest.mark.quick
 def test_wrong_secrets_at_a_follower_block_only_their_address_at_both_brokers(brokers):
     leader, follower = brokers
     sensor = register(leader, "sensor")

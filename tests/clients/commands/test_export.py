@@ -69,6 +69,16 @@ def test_export_loads_as_the_asserted_dataset(source, tmp_path, capsys, name):
     assert canonicalize(parse(capsys.readouterr().out, RdfFormat.N_QUADS)) == read_trig(TRIG)
 
 
+def test_export_to_a_symbolic_link_replaces_its_target(inferring, tmp_path):
+    target = tmp_path / "dump.trig"
+    target.touch()
+    link = tmp_path / "latest.trig"
+    link.symlink_to(target)
+    assert run("export", "--url", inferring.http, link) == 0
+    assert link.is_symlink()
+    assert read_trig(target.read_bytes()) == read_trig(TRIG)
+
+
 def test_one_graph_has_only_its_asserted_triples_and_turtle_has_the_prefixes(source, capsys):
     assert run("export", source, "--graph=default", "--format=turtle") == 0
     turtle = capsys.readouterr().out

@@ -134,3 +134,13 @@ def test_meter_that_returns_after_standing_still_for_batches_counts_only_its_use
         options = {"restarts": None, "fill": fill, "counts_ignored": False}
         steps = list_steps(reader, readings[2000][0], readings[-1][0], **options)
     assert [step[1] for step in steps] == [0] * 1000 + [1]
+
+
+@pytest.mark.parametrize(("gap_minutes", "use"), [(1, 0), (180, 100)])
+def test_reading_after_a_reset_is_use_only_if_the_meter_had_time_to_count_it(gap_minutes, use):
+    minute_us = HOUR_US // 60
+    before = [(index * minute_us, 10_000 + index) for index in range(300)]
+    after = [(before[-1][0] + (gap_minutes + index) * minute_us, 100 + index) for index in range(300)]
+    with open_reader(before + after, 600) as reader:
+        [step] = list_steps(reader, before[-1][0], after[0][0], restarts=None, fill=False)
+    assert step == (after[0][0], use, True, False)

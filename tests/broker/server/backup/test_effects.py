@@ -39,3 +39,13 @@ def test_graph_of_an_output_can_have_a_prefix(tmp_path):
     sparql = {"prefixes": {"ex": "http://example.org/"}}
     config = build_section(Config, {"outputs": {"pager": output}, "sparql": sparql})
     assert "urn:attic" in list(describe_effects(tmp_path, 1, config))[-1]
+
+
+def test_equal_rows_each_have_a_message(tmp_path):
+    with closing(embedded(data=str(tmp_path))) as store:
+        store.apply_update(Update("INSERT DATA { <urn:attic> <urn:alarm> 1, 2 }"))
+        store.apply_update(Update("CLEAR ALL ; INSERT DATA { <urn:freezer> <urn:alarm> 1, 2 }"))
+    output = {"url": "http://127.0.0.1/pager", "query": "SELECT ?s { ?s ?p ?o }", "content_type": "text/plain"}
+    config = build_section(Config, {"outputs": {"pager": output | {"body": "on $s", "body_removed": "off $s"}}})
+    messages = [line.strip() for line in describe_effects(tmp_path, 1, config) if line.startswith(" ")]
+    assert messages == ["off urn:freezer"] * 2 + ["on urn:attic"] * 2

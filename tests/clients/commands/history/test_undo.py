@@ -213,6 +213,20 @@ def test_interrupted_undo_still_restores_the_points_of_a_later_import(site, monk
     assert site.read_all() == site.compute_result([("b", "utc")], *TO_HISTORY)
 
 
+def test_undo_keeps_the_points_of_two_later_imports_that_do_not_overlap_each_other(site):
+    for file in "abc":
+        site.import_file(file, "utc", *TO_HISTORY)
+    assert site.run("undo", site.list_ids()[0]) == 0
+    assert site.read_all() == site.compute_result([("b", "utc"), ("c", "utc")], *TO_HISTORY)
+
+
+def test_empty_list_of_imports_is_explained_on_standard_error(site, capsys):
+    assert site.run("undo") == 0
+    output = capsys.readouterr()
+    assert not output.out
+    assert "register" in output.err
+
+
 def test_undo_does_not_bring_back_deleted_points(site):
     site.import_file("a", "utc", *TO_HISTORY)
     site.import_file("b", "utc", *TO_HISTORY)

@@ -31,6 +31,14 @@ async def test_id_of_an_evicted_event_can_be_reused_for_another_body():
     assert (await stream.publish([item("e1", b"new")], "us")).accepted_event_count == 1
 
 
+def test_id_can_still_be_reused_for_another_body_after_the_time_limit():
+    evicted = EvictedEvents(0.0)
+    evicted.add(item("e1", b"old"))
+    evicted.forget_old_events(MIN_REMEMBERED_S)
+    assert item("e1", b"old") in evicted
+    assert item("e1", b"new") not in evicted
+
+
 def test_event_is_forgotten_after_twice_the_time_limit():
     evicted = EvictedEvents(0.0)
     evicted.add(item("e1"))
