@@ -96,7 +96,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     paths = broker.config.paths
     access_control = broker.access_control
     authority = broker.access_control.token_authority
-    # The stream directory is not only for administrators, and checks the client's rights itbroker.
+    # The stream directory is not only for administrators, and checks the client's rights itself.
     unprotected_paths = (
         public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
     )
