@@ -12,7 +12,7 @@ from __future__ import annotations
 import importlib
 import inspect
 import pkgutil
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -67,7 +67,7 @@ def run_cell(row, column, site):
 
 @pytest.fixture(scope="module")
 def outcomes(request, tmp_path_factory):
-    """Start the cells that were selected, in the order of their tests, and return the future of each."""
+    """Run the cells that were selected, in the order of their tests, and return the future of each."""
     kafka = SharedKafka(tmp_path_factory.mktemp("kafka"))
     pool = ThreadPoolExecutor(CONCURRENT_CELLS)
     futures = {}
@@ -76,12 +76,14 @@ def outcomes(request, tmp_path_factory):
             row, column = item.callspec.params["row"], item.callspec.params["column"]
             site = Site(tmp_path_factory.mktemp(f"{row.__name__}-{column}"), kafka)
             futures[row, column] = pool.submit(run_cell, row, column, site)
+    # pytest changes `os.environ` after each test, which would break a cell that is copying it for a new process.
+    wait(futures.values(), timeout=900)
     yield futures
     pool.shutdown(cancel_futures=True)
     kafka.close()
 
 
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(1000)
 @pytest.mark.parametrize(("row", "column"), CELLS)
 def test_cell(outcomes, row, column):
     outcomes[row, column].result()
