@@ -57,7 +57,8 @@ def overlap(a, b):
 @pytest.mark.parametrize(("viewport", "width"), [(PHONE, 12), (DESKTOP, 4), (DESKTOP, 5)])
 def test_cells_stack_so_that_none_is_covered_and_the_last_row_can_be_reached(page, axe, viewport, width):
     page.set_viewport_size(viewport)
-    show(page, ALARMS | {"width": width})
+    action = ALARMS["action"] | {"title": "Acknowledge the alarm"}  # too wide for the tile, even in a narrow font
+    show(page, ALARMS | {"width": width, "action": action})
     grid, rows = tile(page, "Alarms").locator(".grid"), table_rows(page, "Alarms")
     expect(grid).to_contain_class("stacked")
     assert grid.evaluate("node => node.scrollWidth <= node.clientWidth")
