@@ -96,8 +96,10 @@ def test_invalid_correction_keeps_the_settings_so_that_it_can_be_corrected(tmp_p
 
 
 @pytest.mark.slow
-def test_file_with_too_many_readings_gets_a_preview_but_no_updates(sparql):
-    preview = send_file(sparql.http, LONG_FILE, updates="true").json()
+def test_file_with_too_many_readings_gets_a_preview_but_no_updates(tmp_path):
+    # The broker reads a file at a low priority, so on a busy machine this one could exceed its time limit there.
+    (tmp_path / "data.csv").write_bytes(LONG_FILE)
+    preview = preview_upload(tmp_path / "data.csv", DraftCorrections(), with_updates=True)
     assert preview["is_too_large"]
     assert preview["table"]
     assert "updates" not in preview
