@@ -233,7 +233,10 @@ async def _listen_with_tls(
 
 def _bind_socket(host: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    return socket.create_server((host, port), backlog=_LISTEN_BACKLOG, family=family)
+    listener = socket.create_server((host, port), backlog=_LISTEN_BACKLOG, family=family)
+    # Connections inherit this option. asyncio's own event loop sets it only on sockets that name their protocol.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listener
 
 
 def _collect_listening_addresses(

@@ -114,7 +114,8 @@ def bind_socket(family: int, address: tuple[Any, ...], *, shared: bool = False) 
     Raises:
         OSError: The address cannot be bound.
     """
-    sock = socket.socket(family, socket.SOCK_STREAM)
+    # Without the protocol, asyncio's own event loop would not set TCP_NODELAY on the connections.
+    sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if shared:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from contextlib import closing
 
 import pytest
 from support.certificates import LocalAuthority
@@ -19,6 +20,7 @@ from triplewire.broker.server.ports import (
 )
 from triplewire.gates.http.router import Router
 from triplewire.gates.quotas import Quotas
+from triplewire.gates.stream.port.connections import bind_sockets
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.tls import ServerCertificate
 
@@ -111,3 +113,19 @@ async def test_port_in_use_fails_the_start_and_closes_the_other_ports(config):
             ):
                 pytest.fail("it listens")
         assert not websockets[0].is_serving()
+
+
+async def test_accepted_connections_send_small_writes_without_delay(config):
+    """Otherwise the body of a response waits until the client has acknowledged its head, which can take 40 ms."""
+    transports = asyncio.Queue()
+
+    class RecordingProtocol(asyncio.Protocol):
+        def connection_made(self, transport):
+            transports.put_nowait(transport)
+
+    loop = asyncio.get_running_loop()
+    async with bind_http_sockets(config, None) as http_listeners:
+        for listener in (*http_listeners, *bind_sockets("127.0.0.1", 0)):
+            async with await loop.create_server(RecordingProtocol, sock=listener):
+                with socket.create_connection(listener.getsockname()), closing(await transports.get()) as transport:
+                    assert transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
