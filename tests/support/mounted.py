@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 from contextlib import contextmanager
 
+from . import preloaded
 from .running import free_port, is_listening
 from .waiting import wait_until
 
@@ -30,10 +30,13 @@ def mounted_broker(folder, python=sys.executable, environment=os.environ, *, sou
     """Run the application in `folder`, and yield the broker's URL. Check afterwards that it shut down cleanly."""
     (folder / "main.py").write_text(source, encoding="utf-8")
     log, port = folder / f"{server_name}.log", free_port()
-    command = [python, "-m", server_name, "main:app", *_SERVER_ARGUMENTS[server_name].format(port=port).split()]
+    # -P lets `preloaded` fork the server. The other servers start workers of their own, which import the application.
+    options = ["-P"] if server_name == "uvicorn" else []
+    arguments = _SERVER_ARGUMENTS[server_name].format(port=port).split()
+    command = [python, *options, "-m", server_name, "main:app", *arguments]
     with (
         log.open("wb") as output,
-        subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as server,
+        preloaded.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as server,
     ):
         try:
             wait_until(lambda: server.poll() is not None or is_listening(port))
