@@ -27,7 +27,6 @@ def plan_chart(call, sparql, columns, **options):
     return call("charts/chart_model", "it.planChart(...arguments)", list(columns), rows, options, sparql)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("name", "datatype", "sparql", "is_over_time"),
     [
@@ -54,7 +53,6 @@ def test_years_are_recognized_by_datatype_or_query(call, name, datatype, sparql,
         assert panel["items"][0]["points"] == [list(point) for point in zip(YEARS, COUNTS, strict=True)]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("columns", "options", "chart_type"),
     [
@@ -78,7 +76,6 @@ def test_only_one_series_of_counts_becomes_columns(call, columns, options, chart
     assert plan_chart(call, "", terms, **options)["type"] == chart_type
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("sparql", "title"),
     [

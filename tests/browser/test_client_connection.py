@@ -58,7 +58,6 @@ def test_client_reconnects_when_its_connection_goes_silent_and_misses_no_change(
     run_in_node(SETUP + RELAY + source, url=broker.http)
 
 
-@pytest.mark.quick
 def test_edits_and_queries_outlast_connections_that_fall_silent(broker):
     source = """
       const client = new Triplewire(relayUrl, { heartbeatMs: 200, timeoutMs: 3_600_000, retryMs: 0 });

@@ -53,6 +53,7 @@ async def test_sensor_values_queued_while_history_store_is_down_are_stored_when_
         second.stop()
 
 
+@pytest.mark.slow
 async def test_queued_values_are_stored_at_shutdown(profile_for, oxigraph, mosquitto, quick, monkeypatch):
     monkeypatch.setattr(storing_module, "_QUEUE_DRAIN_TIMEOUT_S", 60)
     profile = profile_for()
@@ -80,6 +81,7 @@ async def test_value_rejected_by_history_endpoint_is_logged(profile_for, mosquit
     assert "rejected" in caplog.text
 
 
+@pytest.mark.slow
 async def test_full_queue_does_not_block_shutdown(profile_for, quick, monkeypatch, caplog):
     monkeypatch.setattr(storing_module, "MAX_QUEUED_ROWS", 2)
     monkeypatch.setattr(storing_module, "_QUEUE_DRAIN_TIMEOUT_S", 0.1)

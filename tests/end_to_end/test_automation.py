@@ -63,6 +63,7 @@ def read_quads(broker):
     return set(parse(response.raise_for_status().content, RdfFormat.N_QUADS))
 
 
+@pytest.mark.slow
 def test_only_the_leader_runs_triggers_and_retention_and_reports_them(start, tmp_path):
     settings = [f"--set={setting}" for setting in SETTINGS]
     loop = f"--set=triggers.loop.update={PREFIX} INSERT {{ [] a :Loop }} WHERE {{ ?s a :Loop }}"

@@ -36,6 +36,7 @@ def run_sample_tests(folder, *, ci):
     )
 
 
+@pytest.mark.slow
 def test_last_line_names_every_missing_requirement(tmp_path):
     result = run_sample_tests(tmp_path, ci="")
 

@@ -287,6 +287,7 @@ def replay_stream(query, expected_by_time, unit, stream, format_observation):
         assert view.bag == clocked.fresh(view.query)
 
 
+@pytest.mark.quick_cases(6)
 @pytest.mark.parametrize("name", SRBENCH)
 def test_srbench_query_has_the_expected_results_over_time(name):
 

@@ -89,7 +89,7 @@ def check_changing_instances(text, seed):
         core.assert_results_are_current()
 
 
-@pytest.mark.quick_cases(10)
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("text", QUERIES)
 def test_instances_that_come_and_go_agree_with_the_store(text):
     for seed in range(examples(80) // 10):

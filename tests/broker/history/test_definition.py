@@ -92,6 +92,7 @@ def test_graphs_are_all_that_the_query_reads(query, graphs):
     assert define({"history.h.query": query}).graphs == graphs
 
 
+@pytest.mark.slow
 def test_server_imports_nothing_of_histories_by_default():
     script = "import sys, triplewire.broker.server.app; sys.exit('triplewire.broker.history' in sys.modules)"
     assert subprocess.run([sys.executable, "-P", "-c", script], check=False).returncode == 0

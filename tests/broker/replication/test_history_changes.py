@@ -88,6 +88,7 @@ def on_kafka(kafka):
     return f"--set=journal.kafka={kafka.address}", f"--set=journal.topic=histories-{time.time_ns()}"
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("is_leader_first", [False, True])
 def test_follower_switches_at_the_leaders_record(start, lead, is_leader_first):
     leader = lead(OLD)
@@ -105,6 +106,7 @@ def test_follower_switches_at_the_leaders_record(start, lead, is_leader_first):
     assert follower.health()["status"] == "ok"
 
 
+@pytest.mark.slow
 def test_follower_that_was_down_switches_while_it_catches_up(start, lead):
     leader = lead(NARROW)
     follower = start(NARROW, "--follow", leader.http)
@@ -126,6 +128,7 @@ def test_reload_that_the_leader_refuses_does_not_reach_its_followers(lead):
     assert journal(leader)["last_sequence"] == sequence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moving_broker", ["leader", pytest.param("follower", marks=pytest.mark.slow)])
 def test_period_with_another_definition_becomes_missing_when_the_brokers_agree(start, lead, moving_broker):
     leader = lead(OLD)
@@ -210,6 +213,7 @@ def change_while_values_arrive(leader, follower):
         set_value(follower, f"s{number % 2}", ":t", number)
 
 
+@pytest.mark.slow
 async def test_updates_continue_while_a_follower_prepares_its_switch(lead, follow_in_process, monkeypatch):
     leader, may_replay, replay = lead(NARROW), threading.Event(), Preparation.replay_records
 

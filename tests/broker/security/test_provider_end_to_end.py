@@ -25,6 +25,7 @@ def port():
     return free_port()
 
 
+@pytest.mark.slow
 def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identity_provider(tmp_path, port):
     authority = LocalAuthority(tmp_path)
     issuer = f"https://localhost:{port}"

@@ -120,6 +120,7 @@ def test_common_terms_are_canonicalized_without_creating_a_temporary_store(value
     assert canonicalize_quads([quad_with_object(value)]) == [quad_with_object(value)]
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("character", "written", "language"),
     [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],

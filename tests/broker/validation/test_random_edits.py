@@ -26,7 +26,7 @@ def fill(broker, rng, graph=""):
     broker.update(f"INSERT DATA {{ GRAPH {graph} {{ {triples} }} }}" if graph else f"INSERT DATA {{ {triples} }}")
 
 
-@pytest.mark.quick_cases(8)
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("component", COMPONENTS)
 def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     """The examples continue until the component has had a result. The path kinds and the target kinds take turns."""

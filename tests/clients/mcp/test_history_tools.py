@@ -7,6 +7,7 @@ from support.agents import connect_over_http, run_mcp_server
 from support.value_histories import EX
 
 
+@pytest.mark.slow
 async def test_agent_lists_histories_and_reads_points_and_groups(recording):
     keys = f"SELECT * {{ VALUES ?s {{ <{EX}a> <{EX}b> }} BIND('all' AS ?group) }}"
     with run_mcp_server("--url", recording.leader) as url:

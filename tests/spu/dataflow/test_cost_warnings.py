@@ -102,6 +102,7 @@ def list_kinds(text):
     return [warning.kind for warning in find_cost_warnings(plan_text(text))]
 
 
+@pytest.mark.quick_cases(10)
 @pytest.mark.parametrize("text", CHEAP_QUERIES)
 def test_query_without_a_warning_does_not_grow(text):
     assert list_kinds(text) == []

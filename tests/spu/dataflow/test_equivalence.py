@@ -121,6 +121,7 @@ def test_notifications_agree_with_full_reevaluation_for_aggregates():
     assert labels >= {"counted", "grouped"}
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_constants():
     labels = run_examples(
@@ -130,6 +131,7 @@ def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_c
     assert "joined" in labels
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_every_spelling_of_a_constant():
     """`1` and `01` are one term in the store, and numbers, dates and language tags have many spellings."""

@@ -68,6 +68,7 @@ def check_scenario(seed, *, forks):
     return choice_count
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("has_tiny_limits", [False, True])
 def test_rows_are_always_a_result_that_sparql_allows(monkeypatch, has_tiny_limits):

@@ -70,6 +70,7 @@ def check_instances(seed, tally, rule):
         core.store.close()
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("rule", "full_count"), [("QUERY", 600), ("CHOICE", 400)])
 def test_instances_that_come_and_go_agree_with_full_reevaluation(rule, full_count):
     tally, count = CoverageCounts(), max(40, examples(full_count))  # fewer give too few changes

@@ -49,6 +49,7 @@ def test_notifications_add_up_when_queries_move_to_the_background_at_random(aske
     run_scenario(asked_queries, seed, NUMBERS)
 
 
+@pytest.mark.slow
 @settings(max_examples=EXAMPLES)
 @given(st.lists(aggregates | aggregates | queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_notifications_add_up_when_stateful_spus_return_to_the_core(asked_queries, seed):

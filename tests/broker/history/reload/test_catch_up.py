@@ -73,6 +73,7 @@ def test_present_values_are_recorded_once_and_a_kill_loses_none(start, tmp_path,
     assert read_points(start(*arguments, *VALUES)) == points
 
 
+@pytest.mark.slow
 def test_replayed_records_give_the_same_points_as_live_recording(start, tmp_path):
     rng = Random(1)
     patterns = {

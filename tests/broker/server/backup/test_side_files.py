@@ -110,6 +110,7 @@ def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tm
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items", "ages.json"])
 def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, tmp_path, capsys, pattern):
     assert run("backup", "--complete", data, tmp_path / "whole") == 0
@@ -146,6 +147,7 @@ def test_broken_link_is_reported(data, tmp_path):
     assert run("backup", "--complete", data, tmp_path / "backup") == 1
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "repeats.json"])
 def test_repair_sets_only_the_damaged_file_aside(data, pattern):
     settings = config.load(overrides=[f"store.data={data}"])

@@ -125,7 +125,7 @@ def test_random_joins_without_figures_take_no_more_work_than_in_oxigraph(site, s
         assert planned_work <= (2 if "EXISTS" in where else 1) * own_work, where
 
 
-@pytest.mark.quick_cases(5)
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(
     "where",
     [

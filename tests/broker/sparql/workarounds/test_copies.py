@@ -50,6 +50,7 @@ JOULES = [
 RANDOM_JOULES = "xsd:decimal((?a + ?b) * 1800 + 0 * RAND())"
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 def test_brackets_and_uncopyable_operands_do_not_change_a_value():
     store, count, checked = embedded(), examples(1000), 0

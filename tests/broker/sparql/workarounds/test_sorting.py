@@ -52,7 +52,7 @@ def test_key_of_a_random_type_is_sorted_by_the_type_of_its_own_value():
     assert any(rows == sorted(rows[:count]) + sorted(rows[count:], key=str) for count in range(len(rows)))
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", MIXED)
 def test_broker_sorts_incomparable_values_in_subscriptions_updates_and_queries(kind):
     broker = RunningBroker.start("--set=scheduler.evaluation_s=10")

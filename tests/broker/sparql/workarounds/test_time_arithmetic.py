@@ -28,6 +28,7 @@ def store():
     store.close()
 
 
+@pytest.mark.quick_cases(6)
 @pytest.mark.parametrize(
     ("expression", "value"),
     [

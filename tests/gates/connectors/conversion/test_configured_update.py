@@ -113,7 +113,7 @@ def test_mistake_names_its_setting(update, settings, setting, mention):
     assert mention in str(raised.value)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("last_line", "times", "location"),
     [("WHERE { ?s }", "epoch_s", "line 5: inputs.a.update"), ("WHERE {}", "yyyy-MM-dd mm", "line 7: inputs.a.times")],

@@ -136,6 +136,7 @@ _FAILURES = {
 }
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("name", _FAILURES)
 async def test_failed_poll_is_reported_and_retried(poll, feed, readings, name):
     respond, cause = _FAILURES[name]
