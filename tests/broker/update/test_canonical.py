@@ -15,6 +15,7 @@ from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
 from triplewire.broker.update.canonical import (
     _CANONICAL_LITERAL_PATTERNS,
+    are_quads_canonical,
     canonicalize_quads,
 )
 
@@ -77,6 +78,21 @@ def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
     text = data.draw(st.from_regex(_CANONICAL_LITERAL_PATTERNS[name], fullmatch=True))
     quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
     assert set(quads) == store_and_read_back(quads)
+    assert are_quads_canonical(quads)
+
+
+misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
+
+
+@given(
+    st.lists(
+        (literals | st.builds(Literal, misleading_texts, datatype=datatypes)).map(quad_with_object) | deltas.quads,
+        max_size=3,
+    )
+)
+@examples(400)
+def test_quick_check_never_accepts_a_noncanonical_literal(quads):
+    assert not are_quads_canonical(quads) or set(quads) == store_and_read_back(quads)
 
 
 @given(st.lists(literals.map(quad_with_object), max_size=8))
