@@ -122,7 +122,7 @@ def _convert_body_to_trig(body: str) -> tuple[str, ...] | None:
     """Return the body of an INSERT DATA or DELETE DATA as chunks of TriG, or None if its meaning might change."""
     brace_counts = count_occurrences(body, "{"), count_occurrences(body, "}")
     if brace_counts == (0, 0):
-        return "{", body, "\n}"  # The body may end in a comment.
+        return "{", body, "}"  # No line break: a comment that hides the client's brace must hide this one too.
     if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK_REGEX.match(body) and _last_nonspace_character(body) == "}":
         return (body,)
     return None

@@ -134,3 +134,9 @@ def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(planner,
 )
 def test_body_that_is_not_valid_sparql_is_left_to_the_general_planner(planner, body):
     assert planner.compute_delta(make_filled_store(), Update(f"INSERT DATA {{ {body}\n}}")) is None
+
+
+@pytest.mark.parametrize("verb", ["INSERT", "DELETE"])
+def test_brace_in_a_comment_does_not_close_the_block(planner, verb):
+    text = f"{verb} DATA {{ <urn:a> <urn:p> 1 . # the lines were joined <urn:b> <urn:p> 2 }}"
+    assert planner.compute_delta(make_filled_store(), Update(text)) is None
