@@ -90,7 +90,8 @@ def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
 def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start):
     """The limit is never reached, so the query is still running when the other clients are served."""
     broker = start(query_s=600)
-    with Sparql(broker.http) as sparql:
+
+    def ends_and_kills_reader(sparql):
         with RawHttpConnection(broker.http) as raw:
             raw.send(f"GET /query?query={quote(RUNAWAYS['a count over a product'])} HTTP/1.1\r\nHost: x\r\n\r\n")
             sparql.wait_for_health(reading=1)
@@ -99,4 +100,9 @@ def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start
                 assert sparql.rows("SELECT ?o { <urn:x> <urn:y> ?o }") == [{"o": str(number)}]
             sparql.wait_for_health(reading=1)
         sparql.wait_for_health(reading=0)
-        wait_until(lambda: sparql.health()["readers"]["killed"] == 1)
+        return sparql.health()["readers"]["killed"]
+
+    with Sparql(broker.http) as sparql:
+        # A query whose connection closes while its reader is still starting has not run, so it is sent again.
+        wait_until(partial(ends_and_kills_reader, sparql))
+        assert sparql.health()["readers"]["killed"] == 1
