@@ -129,7 +129,7 @@ def test_reload_that_the_leader_refuses_does_not_reach_its_followers(lead):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("moving_broker", ["leader", pytest.param("follower", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("moving_broker", ["leader", "follower"])
 def test_period_with_another_definition_becomes_missing_when_the_brokers_agree(start, lead, moving_broker):
     leader = lead(OLD)
     follower = start(NARROW, "--follow", leader.http)
