@@ -27,7 +27,7 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder
 
 from .quad_lines import OXIGRAPH_VERSION
-from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame
+from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame, encode_record_frame
 
 SEGMENTS_FOLDER = "journal"
 MAX_SEQUENCE_NUMBER = sys.maxsize
@@ -102,11 +102,14 @@ class SegmentReader:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.header = read_header(path)
         self.first_sequence_number = int(path.stem)
         self.next_sequence_number = self.first_sequence_number
-        self.offset = SEGMENT_HEADER_BYTES if self.header is not None else 0
+        self._read_header()
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+
+    def _read_header(self) -> None:
+        self.header = read_header(self.path)
+        self.offset = SEGMENT_HEADER_BYTES if self.header is not None else 0
 
     def iter_record_frames(self, limit: int = MAX_SEQUENCE_NUMBER) -> Iterator[RecordFrame]:
         """Yield the complete records up to sequence number `limit`, without inspecting later bytes.
@@ -114,6 +117,8 @@ class SegmentReader:
         Raises:
             JournalDamaged: The data is neither a record nor a torn tail.
         """
+        if self.header is None:  # the writer creates the file before it writes the header
+            self._read_header()
         read_size = _READ_CHUNK_BYTES if self.header is not None else 0
         while read_size and self.next_sequence_number <= limit:
             data = os.pread(self._fd, read_size, self.offset)
@@ -135,7 +140,7 @@ class SegmentReader:
             magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)
             payload_start = position + header_bytes
             if magic != RECORD_MAGIC or crc32(data[position : payload_start - 4]) != header_crc:
-                self._require_tail_is_partial_write(
+                self._check_tail(
                     "the beginning of a record" if magic != RECORD_MAGIC else "a record header with a valid checksum"
                 )
                 return False
@@ -144,7 +149,7 @@ class SegmentReader:
                 return True
             payload = data[payload_start:end]
             if crc32(payload) != payload_crc:
-                self._require_tail_is_partial_write("a record with a valid checksum")
+                self._check_tail("a record with a valid checksum")
                 return False
             if sequence != self.next_sequence_number:
                 raise self._make_corruption_error(f"record {self.next_sequence_number}, not {sequence}")
@@ -167,9 +172,7 @@ class SegmentReader:
             raise self._make_corruption_error(
                 f"record {self.next_sequence_number} in full, because later segments exist"
             )
-        if tail_bytes:
-            self._require_tail_is_partial_write("the beginning of a record")
-        return tail_bytes
+        return self._check_tail("the beginning of a record") if tail_bytes else 0
 
     def close(self) -> None:
         """Close the segment file."""
@@ -177,9 +180,12 @@ class SegmentReader:
             os.close(self._fd)
             self._fd = -1
 
-    def _require_tail_is_partial_write(self, expected: str) -> None:
-        """Raise `JournalDamaged` unless the rest of the file is an interrupted write."""
+    def _check_tail(self, expected: str) -> int:
+        """Return the size of the interrupted write at `offset`, if any. Raise `JournalDamaged` for invalid data."""
         tail = os.pread(self._fd, os.fstat(self._fd).st_size, self.offset)
+        # A running broker may have finished a write since the last read. The next iteration continues with that write.
+        if self._starts_with_complete_write(tail):
+            return 0
         written = tail.rstrip(b"\0")
         if self.header is None:
             is_torn = len(written) < SEGMENT_HEADER_BYTES  # `read_header` has already checked the signature
@@ -190,6 +196,17 @@ class SegmentReader:
             )
         if not is_torn:
             raise self._make_corruption_error(expected)
+        return len(tail)
+
+    def _starts_with_complete_write(self, tail: bytes) -> bool:
+        """Return whether `tail` starts with the segment's missing header, or with the intact next record."""
+        if self.header is None:
+            return read_header(self.path) is not None
+        if len(tail) < RECORD_HEADER.size:
+            return False
+        _, flags, length, _, _, time_ms, _ = RECORD_HEADER.unpack_from(tail)
+        payload = tail[RECORD_HEADER.size : RECORD_HEADER.size + length]
+        return tail.startswith(encode_record_frame(self.next_sequence_number, time_ms, flags, payload))
 
     def _make_corruption_error(self, expected: str) -> JournalDamaged:
         return JournalDamaged(str(self.path), self.offset, expected)
