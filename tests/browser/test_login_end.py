@@ -198,3 +198,24 @@ def test_renewals_and_errors_of_a_proxy_do_not_reload_the_page(browser, tmp_path
         page.wait_for_event("response", lambda response: response.url.endswith("/whoami") and response.ok)
         expect(query_status(page)).to_have_text("Live")
         assert page.evaluate("window.isFirstLoad")
+
+
+def test_refused_request_does_not_postpone_the_next_renewal(page, secured):
+    def shorten_lifetime(route):
+        response = route.fetch()
+        route.fulfill(response=response, json=response.json() | {"expires_in": 2})
+
+    log_in(page, secured, "all")
+    run_query(page, "ASK {}")
+    page.route("**/oauth/session/renew", shorten_lifetime)
+    page.clock.install(time=0)
+    page.clock.pause_at(3600)
+    page.reload()
+    expect(page.locator("#user")).to_contain_text("all")
+
+    page.route("**/query*", lambda route: route.fulfill(status=401, body="refused token"))
+    click_button(page, "Run")
+    expect(page.locator("#panel-query")).to_contain_text("refused token")
+    with page.expect_response("**/oauth/session/renew") as renewal:
+        page.clock.run_for(2000)
+    assert renewal.value.ok

@@ -31,6 +31,7 @@ const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
 let login = null;
 let hasEnded = false;
 let renewalTimer = null;
+let renewalDueAt = Infinity;
 let renewal = null; // the promise of the running renewal
 let renewalStartedAt = 0;
 let isChecking = false;
@@ -224,6 +225,7 @@ const mayGetToken = () => !isAdmitted() || isAnonymous() || login.hasSession;
 
 function scheduleRenewal(delayMs) {
   clearTimeout(renewalTimer);
+  renewalDueAt = performance.now() + delayMs;
   renewalTimer = setTimeout(() => mayGetToken() && renew(), Math.min(delayMs, MAX_TIMER_MS));
 }
 
@@ -248,7 +250,9 @@ session.addEventListener("unauthorized", () => {
   if (!login?.hasSession) return checkLogin();
   if (wasRefused) return;
   wasRefused = true;
-  scheduleRenewal(renewalStartedAt + RETRY_MS - performance.now());
+  // The refusal may concern the previous token. Postponing the renewal would then let the current one expire too.
+  const dueAt = Math.min(renewalDueAt, renewalStartedAt + RETRY_MS);
+  scheduleRenewal(dueAt - performance.now());
 });
 
 otherWindows.onmessage = ({ data }) => {
