@@ -16,7 +16,7 @@ from typing import Any
 
 from triplewire.broker.errors import ConfigError
 
-from .automation import InferenceConfig, RetentionConfig, TriggerConfig
+from .automation import AlarmConfig, InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
 from .connectors import InputConfig, OutputConfig
 from .file_names import find_named_files
@@ -55,6 +55,7 @@ from .sources import (
 from .validation import ValidationConfig
 
 __all__ = [
+    "AlarmConfig",
     "Config",
     "FollowConfig",
     "HistoryConfig",

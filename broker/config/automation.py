@@ -1,4 +1,4 @@
-"""The settings of inference, triggers and retention.
+"""The settings of inference, alarms, triggers and retention.
 
 Their rules, updates and durations are checked where they are read.
 """
@@ -17,6 +17,26 @@ class InferenceConfig:
     rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
     graphs: tuple[str, ...] = ()
     max_triples: PositiveInt = 250_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlarmConfig:
+    """Settings of an alarm rule, which opens an alarm for each `key` of a query whose rows meet a condition."""
+
+    query: str = ""
+    key: str = ""
+    when: str = ""
+    until: str = ""
+    for_: str = ""
+    time: str = ""
+    value: str = ""
+    graph: str = ""
+    max_age: str = "30d"
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether any of the section's settings is given."""
+        return self != AlarmConfig()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

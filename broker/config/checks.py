@@ -88,7 +88,12 @@ def _check_named_updates(config: Config) -> None:
 
 
 def _check_automation(config: Config) -> None:
-    """Check that inference, validation, triggers and retention have complete settings and a suitable store."""
+    """Check that inference, validation, alarms, triggers and retention have complete settings and a suitable store."""
+    alarms = {f"alarms.{name}": alarm for name, alarm in config.alarms.items() if alarm.is_enabled}
+    for path, alarm in alarms.items():
+        _check_name_in_url(path.removeprefix("alarms."), path)
+        if not (alarm.query and alarm.key and alarm.when):
+            raise InvalidSetting(path, "set query, key and when")
     triggers = {f"triggers.{name}": trigger for name, trigger in config.triggers.items() if trigger.is_enabled}
     policies = {f"retention.{name}": policy for name, policy in config.retention.items() if policy.is_enabled}
     for path, trigger in triggers.items():
@@ -98,7 +103,7 @@ def _check_automation(config: Config) -> None:
         if not (policy.time_property and policy.max_age):
             raise InvalidSetting(path, "set both time_property and max_age")
     select_source_graphs(config)
-    paths = [*triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
+    paths = [*alarms, *triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
     paths += ["validation.shapes"] if config.validation.shapes else []
     if paths and config.store.query_endpoint:
         raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")

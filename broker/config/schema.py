@@ -62,6 +62,11 @@ UrlPath = Annotated[str, SettingConstraint("start with /", lambda path: path.sta
 HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement_text="be an http or https URL")]
 
 
+def get_setting_name(field_name: str) -> str:
+    """Return the name that users write for a field. The field of a Python keyword, such as `for`, ends with `_`."""
+    return field_name.removesuffix("_")
+
+
 def check_setting_constraints(path: str, section: Any) -> None:
     """Raise `ConfigError` if settings in `section` are negative or violate a constraint annotated on their type.
 
@@ -93,16 +98,17 @@ def build_section(cls: type[T], table: Any, path: str = "") -> T:
     """
     if not isinstance(table, dict):
         raise ConfigError(f"{path or 'the configuration'} must be a table")
-    field_types = {setting.name: setting.type for setting in fields(cls)}  # type: ignore[arg-type]  # it is a dataclass
+    fields_by_key = {get_setting_name(setting.name): setting for setting in fields(cls)}  # type: ignore[arg-type]  # it is a dataclass
     problems = ProblemCollector()
     values = {}
     for key, value in table.items():
         name = _join_setting_path(path, key)
         with problems.collect():
-            if key not in field_types:
-                raise ConfigError(f"{name} is not a setting; {_suggest_setting(path, key, field_types)}")
-            values[key] = _convert_setting_value(field_types[key], value, name)
-            _check_constraints(field_types[key], values[key], name)
+            if key not in fields_by_key:
+                raise ConfigError(f"{name} is not a setting; {_suggest_setting(path, key, fields_by_key)}")
+            setting = fields_by_key[key]
+            values[setting.name] = _convert_setting_value(setting.type, value, name)
+            _check_constraints(setting.type, values[setting.name], name)
     problems.raise_if_any()
     for key, value in values.items():
         if isinstance(value, dict):

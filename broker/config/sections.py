@@ -5,7 +5,7 @@ from typing import Annotated
 
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
-from .automation import InferenceConfig, RetentionConfig, TriggerConfig
+from .automation import AlarmConfig, InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .file_names import FileName, SecretFileName
 from .history import HistoryConfig
@@ -386,6 +386,7 @@ class Config:
     updates: dict[str, NamedUpdateConfig] = field(default_factory=dict)
     inference: InferenceConfig = field(default_factory=InferenceConfig)
     validation: ValidationConfig = field(default_factory=ValidationConfig)
+    alarms: dict[str, AlarmConfig] = field(default_factory=dict)
     triggers: dict[str, TriggerConfig] = field(default_factory=dict)
     retention: dict[str, RetentionConfig] = field(default_factory=dict)
     history: dict[str, HistoryConfig] = field(default_factory=dict)

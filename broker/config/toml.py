@@ -11,6 +11,7 @@ from triplewire.broker.redaction import MASK, redact_secret_file_name, redact_ur
 
 from .connectors import ConnectorConfig
 from .file_names import SecretFileName
+from .schema import get_setting_name
 from .sections import Config
 
 _URL_SETTING_SUFFIXES = ("url", "endpoint", "jwks")
@@ -33,7 +34,7 @@ def _format_table(settings: Any, defaults: Any, path: str, with_secrets: bool) -
         shown = value if with_secrets else _redact_setting(settings, name, value)
         if shown != value:
             comment = f"{comment or '  #'} without the values that may be secrets"
-        lines.append(f"{_format_key(name)} = {_format_value(shown)}{comment}")
+        lines.append(f"{get_setting_name(name)} = {_format_value(shown)}{comment}")
     if lines:
         yield from ("", f"[{path}]", *lines)
     for name, value, default in subtables:
