@@ -49,6 +49,7 @@ def create_application(
     routers: Iterable[APIRouter] = (),
     warning: str = "",
     validates: bool = False,
+    has_alarms: bool = False,
     map_config: MapConfig | None = None,
     has_own_streams: bool = False,
     session_path: str = "",
@@ -67,6 +68,7 @@ def create_application(
         routers: Additional routes.
         warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
+        has_alarms: Whether the settings have an alarm rule. Only then does the web interface have the tab Alarms.
         map_config: The background of the maps in the web interface.
         has_own_streams: Whether the settings define streams. Otherwise the tab Streams is in a menu.
         session_path: The path below which the web interface starts sessions, if the broker has them.
@@ -74,7 +76,15 @@ def create_application(
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
     map_config = map_config or MapConfig()
-    html = _render_index(paths, warning, session_path, map_config, validates=validates, has_own_streams=has_own_streams)
+    html = _render_index(
+        paths,
+        warning,
+        session_path,
+        map_config,
+        validates=validates,
+        has_alarms=has_alarms,
+        has_own_streams=has_own_streams,
+    )
     _add_page_routes(app, streams, html, map_config.list_tile_origins())
 
     @app.api_route("/health", methods=["GET", "HEAD"])
@@ -208,6 +218,7 @@ def _render_index(
     map_config: MapConfig,
     *,
     validates: bool,
+    has_alarms: bool,
     has_own_streams: bool,
 ) -> str:
     """Fill in the settings, the warning and the links to styles and modules in index.html."""
@@ -220,6 +231,7 @@ def _render_index(
         "SESSION": session_path,
         "GRAPHS": paths.graph_store,
         "VALIDATION": "on" if validates else "off",
+        "ALARMS": "on" if has_alarms else "off",
         "STREAMS": "own" if has_own_streams else "default",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
         "MAP": _serialize_map_settings(map_config),

@@ -7,6 +7,7 @@ const resolve = path => path && rootPath + path;
 export const brokerUrl = location.origin + rootPath;
 export const mapSettings = JSON.parse(settings.map); // the section [map]
 export const isValidationEnabled = settings.validation === "on";
+export const hasAlarms = settings.alarms === "on";
 export const hasOwnStreams = settings.streams === "own"; // every broker has the stream "events" by default
 
 export const paths = Object.freeze({
