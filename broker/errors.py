@@ -124,6 +124,12 @@ class UnsupportedOperation(RequestError):
     code = "unsupported"
 
 
+class HistoryNotLive(UnsupportedOperation):
+    """A subscription, a trigger or an update reads a history with SERVICE, which only a query can do."""
+
+    code = "history_not_live"
+
+
 class QueryTooComplex(RequestError):
     """The query exceeds one of the `limits` settings that protect the process from crashing or hanging."""
 
@@ -194,6 +200,16 @@ class Conflict(RequestError):
 
     code = "conflict"
     status = 409
+
+
+class IncompleteRange(Conflict):
+    """A query reads a range of which the history lacks a part."""
+
+    code = "history_incomplete"
+
+
+class KeysChanged(Conflict):
+    """An update has made a query need more keys of a history than were read for it. The broker reads them again."""
 
 
 class IdempotencyKeyOutOfOrder(Conflict):

@@ -64,6 +64,8 @@ class QueryThreadPool:
             max_bytes=0 if query.is_unlimited else self._limits.result_bytes,
             compress=compress,
         )
+        if query.tables is not None:
+            stream.sink.started_at = query.tables.started_at
         self._submit(stream, lambda: self._store.write_query_results(query, choose_format, stream.sink))
         self._statistics.query_count += 1
         await stream.wait_for_first_bytes()

@@ -194,6 +194,7 @@ class QueryResultSink:
         self._max_bytes = max_bytes
         self._total_bytes = 0
         self._run_deadline = math.inf
+        self.started_at = math.inf  # if work for the query began earlier, its time limit counts from then
         self._backpressure_semaphore: threading.Semaphore | None = None
         self._is_canceled = False
         self._buffer: list[bytes] = []
@@ -204,7 +205,7 @@ class QueryResultSink:
         now = time.monotonic()
         if now > self._queue_wait_deadline:
             raise DeadlineExceeded(f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)")
-        self._run_deadline = now + self._run_timeout_s
+        self._run_deadline = min(now, self.started_at) + self._run_timeout_s
         self.raise_if_canceled()
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:

@@ -25,12 +25,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
 
-from triplewire.broker.config import LimitsConfig, SchedulerConfig
+from triplewire.broker.config import LimitsConfig, SchedulerConfig, SparqlConfig
 from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
@@ -49,6 +49,7 @@ from triplewire.broker.model import (
     UpdateResult,
 )
 from triplewire.broker.readers.query import ResultFormatChooser
+from triplewire.broker.sparql.network_access import may_read_history
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
@@ -65,6 +66,8 @@ from .write_admission import WriteAdmission
 from .write_queue import WriteQueue
 
 log = logging.getLogger("triplewire.broker.scheduler")
+
+QueryStarter = Callable[[Query], Awaitable[QueryResultStream]]
 
 
 class Scheduler:
@@ -83,6 +86,7 @@ class Scheduler:
         statistics: Counters of requests and notifications.
         lost_connections: The disconnected subscribers that can still resume.
         write_admission: The switch that writes must pass.
+        run_history_query: The function that reads the histories of a query, and then starts that query.
     """
 
     def __init__(
@@ -94,6 +98,8 @@ class Scheduler:
         small_queries: SmallQueryEvaluator | None = None,
     ) -> None:
         self._core = core
+        self._store = store
+        self.run_history_query: Callable[[Query, QueryStarter], Awaitable[QueryResultStream]] | None = None
         self.statistics = SchedulerStatistics()
         self.lost_connections = LostConnectionRegistry(limits, asyncio.get_running_loop(), self._end_expired_subscriber)
         self._send_queues = SendQueueRegistry(limits.sockets, self.lost_connections)
@@ -278,7 +284,19 @@ class Scheduler:
             BrokerError: The query cannot be evaluated, or no format is acceptable.
         """
         self._raise_if_closing()
-        return await self._query_pool.run_query(query, choose_format, compress=compress)
+        if self.run_history_query is None or not may_read_history(query.sparql, self.sparql_config):
+            return await self._query_pool.run_query(query, choose_format, compress=compress)
+
+        async def start_query(query_with_tables: Query) -> QueryResultStream:
+            self._raise_if_closing()
+            return await self._query_pool.run_query(query_with_tables, choose_format, compress=compress)
+
+        return await self.run_history_query(query, start_query)
+
+    @property
+    def sparql_config(self) -> SparqlConfig:
+        """The settings under which the store now reads SPARQL. A reload can change their prefixes."""
+        return self._store.sparql_config
 
     def try_query_inline(self, query: Query) -> Bindings | None:
         """Evaluate a small query on the event loop. Return None for other queries, or if the store is busy."""

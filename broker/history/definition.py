@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -22,6 +22,11 @@ from triplewire.spu.dataflow.planner.queries import plan_query
 from .meaning import Meaning, is_same_meaning
 
 _TRIGGER_ADVICE = "let a trigger write the result into the dataset, and record that"
+
+
+def list_key_columns(key_variables: Sequence[str]) -> tuple[str, ...]:
+    """Return the names that the variables of a key have as columns of a response."""
+    return tuple(f"key_{variable}" for variable in key_variables) if len(key_variables) > 1 else ("key",)
 
 
 class HistoryDefinition:
@@ -66,8 +71,7 @@ class HistoryDefinition:
             raise self._invalid("key", "a variable is listed twice")
         self.value_index = self._find_column("value", self.value_variable)
         self.time_index = self._find_column("time", self.time_variable) if settings.time else None
-        is_composite = len(self.key_variables) > 1
-        self.key_columns = tuple(f"key_{variable}" for variable in self.key_variables) if is_composite else ("key",)
+        self.key_columns = list_key_columns(self.key_variables)
         self.max_age_us = self._parse_duration("max_age", settings.max_age)
         self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
         if settings.max_hold and not settings.time:

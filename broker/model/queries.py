@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
@@ -11,7 +11,7 @@ from itertools import filterfalse
 
 from triplewire.broker.rights import GraphSet
 
-from .terms import Row
+from .terms import Row, Term
 
 _ROWS_COUNTED_AT_ONCE = 2000
 
@@ -34,15 +34,32 @@ class QueryForm(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class QueryTables:
+    """The rows that have been read from histories for one evaluation of a query (`sparql/tables.py`).
+
+    Attributes:
+        rows: For each placeholder in the query, the rows of a VALUES block.
+        keys: The results of each SELECT that has narrowed the reads. The rows are valid while it has no others.
+        now_ns: The value of NOW(), from which relative times were counted too.
+        started_at: The monotonic time from which `limits.query_s` counts.
+    """
+
+    rows: Sequence[str]
+    keys: Mapping[str, set[Term]]
+    now_ns: int
+    started_at: float
+
+
+@dataclass(frozen=True, slots=True)
 class Query:
     """A query operation (SPARQL 1.1 Protocol, 2.1).
 
     If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
-    added sort columns to the query, `original_sparql` is the client's text. A query that `has_own_clock` shares its
+    added sort columns or `tables`, `original_sparql` is the client's text. A query that `has_own_clock` shares its
     NOW() with no client's subscription (`engine/clock_hold.py`).
 
-    Exports use the last two fields. With `ignores_union`, the embedded store reads its own default graph despite
+    Exports use two further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
     """
 
@@ -54,6 +71,7 @@ class Query:
     has_own_clock: bool = field(default=False, repr=False)
     ignores_union: bool = field(default=False, repr=False)
     is_unlimited: bool = field(default=False, repr=False)
+    tables: QueryTables | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

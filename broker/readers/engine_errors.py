@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
-from triplewire.broker.errors import RequestError, StoreError, TermTooLong
+from triplewire.broker.errors import KeysChanged, RequestError, StoreError, TermTooLong
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_oxigraph_syntax_error
+from triplewire.broker.sparql.workarounds.evaluation import KEYS_CHANGED_MESSAGE
 
 from .query import ValidatedQuery
 
@@ -34,6 +35,8 @@ def translate_oxigraph_errors(
             raise
         raise TermTooLong from error
     except (RuntimeError, OSError, ValueError) as error:
+        if str(error) == KEYS_CHANGED_MESSAGE:
+            raise KeysChanged(KEYS_CHANGED_MESSAGE) from error
         request_kind = "update" if update else "query"
         # An I/O error is the broker's fault. Any other error is the request's, such as an unknown function or a
         # graph that already exists.

@@ -11,6 +11,7 @@ from pyoxigraph import DefaultGraph, NamedNode
 from triplewire.broker.model import QueryForm, VariableValues
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
+from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, ResponseFormat
 
 from .probes import Probe
@@ -56,6 +57,7 @@ class ValidatedQuery:
     original_text: str = ""  # the original text, in which errors are located
     incomplete_patterns: Sequence[Probe] = ()  # the patterns of its plan, if some lack figures or have stale ones
     now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
+    expected_keys: Mapping[str, set[str]] | None = None  # see `EXPECTED_KEYS_OPTION`
 
     def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
         """Return a copy of the query in which the given terms replace their variables."""
@@ -82,7 +84,7 @@ class ValidatedQuery:
         return replace(self, text=text)
 
     def build_oxigraph_options(self) -> dict[str, Any]:
-        """Return the keyword arguments for Oxigraph's `Store.query`."""
+        """Return the keyword arguments for Oxigraph's `Store.query`, as `run_translated_query` takes them."""
         options: dict[str, Any] = {"base_iri": self.base_iri, "prefixes": self.prefixes}
         if self.default_graphs is not None or self.named_graphs is not None:
             options["default_graph"] = list(self.default_graphs or ())
@@ -93,6 +95,8 @@ class ValidatedQuery:
             options.update(self.oxigraph_dataset_options)
         if self.variable_substitutions is not None:
             options["substitutions"] = dict(self.variable_substitutions)
+        if self.expected_keys:
+            options[EXPECTED_KEYS_OPTION] = self.expected_keys
         return options
 
     def guess_query_form(self) -> QueryForm:

@@ -2,27 +2,35 @@
 
 A client could otherwise make the broker fetch addresses that the client cannot reach itself (server-side request
 forgery). So no host is allowed by default.
+
+A SERVICE that names a history reaches no host. A query has such clauses replaced before it gets here, so any that
+remain are refused.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from triplewire.broker.config import SparqlConfig
-from triplewire.broker.errors import UnsupportedOperation
+from triplewire.broker.errors import HistoryNotLive, UnsupportedOperation
+from triplewire.broker.values.namespaces import HISTORY
 
 from .diagnosis import raise_if_text_is_file_name
 from .lexer import Token, replace_text_spans, tokens
-from .long_texts import contains_any
-from .prologue import has_scheme
+from .long_texts import contains_any, iter_chunks
+from .prologue import Prologue, has_scheme
+from .tables import TABLE_IRI_PREFIX
 
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
 _SERVICE_WITHOUT_SPACE_PATTERN = re.compile(
     r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE
 )
 _LOAD_WITHOUT_SPACE_PATTERN = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
+_SERVICE_WORD_PATTERN = re.compile(r"SERVICE(?<![A-Z_:/#?$]SERVICE)")
+_OWN_IRI_PREFIX = "urn:triplewire:"
 
 
 def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
@@ -32,11 +40,16 @@ def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
 
     Raises:
         UnsupportedOperation: SERVICE or LOAD names a host that is not in the settings.
+        HistoryNotLive: SERVICE names a history.
     """
     if not may_have_remote_access(sparql):
         return sparql
     raise_if_text_is_file_name(sparql)  # such as load_rooms.ru
-    all_tokens = list(tokens(sparql))
+    refuse_history_clauses(sparql, config)
+    return _restrict_hosts(sparql, list(tokens(sparql)), config)
+
+
+def _restrict_hosts(sparql: str, all_tokens: list[Token], config: SparqlConfig) -> str:
     changes: list[tuple[int, int, str]] = []
     for index, token in enumerate(all_tokens):
         if token.is_keyword("SERVICE"):
@@ -56,15 +69,55 @@ def may_have_remote_access(sparql: str) -> bool:
     return contains_any(sparql, "SERVICE", "LOAD")
 
 
-def has_remote_access(sparql: str) -> bool:
-    """Return whether a text has a SERVICE clause or a LOAD operation, which is what needs an allowed host."""
+def has_remote_access(sparql: str, config: SparqlConfig | None = None) -> bool:
+    """Return whether a text has a SERVICE or LOAD that needs an allowed host. `config` has the default prefixes."""
+    raise_if_text_is_file_name(sparql)
+    config = replace(config or SparqlConfig(), service_hosts=(), load_hosts=())
+    all_tokens = list(tokens(sparql))
+    history_clauses = _find_history_clauses(sparql, all_tokens, config)
+    other_tokens = [token for index, token in enumerate(all_tokens) if index not in history_clauses]
     try:
-        return restrict_remote_access(sparql, SparqlConfig(service_hosts=(), load_hosts=())) != sparql
+        return _restrict_hosts(sparql, other_tokens, config) != sparql
     except UnsupportedOperation:
         return True
 
 
+def may_read_history(sparql: str, config: SparqlConfig) -> bool:
+    """Return whether a text may have a SERVICE that names a history. This is cheap enough for every query."""
+    if not any(_SERVICE_WORD_PATTERN.search(chunk.upper()) for chunk in iter_chunks(sparql)):
+        return False
+    return any(_OWN_IRI_PREFIX in text for text in (sparql, *config.prefixes.values()))
+
+
+def refuse_history_clauses(sparql: str, config: SparqlConfig) -> None:
+    """Raise `HistoryNotLive` if a text has a SERVICE that names a history."""
+    if may_read_history(sparql, config) and _find_history_clauses(sparql, list(tokens(sparql)), config):
+        raise HistoryNotLive(
+            "only a query can read a history with SERVICE, and not a subscription, a trigger or an update; "
+            "let a summary ([summaries.NAME] in the settings) write the result into a graph, and read that graph"
+        )
+
+
+def _find_history_clauses(sparql: str, all_tokens: list[Token], config: SparqlConfig) -> set[int]:
+    """Return the index of each keyword SERVICE that names a history."""
+    prologue = Prologue(config.base_iri, config.prefixes)
+    prologue.apply_declarations(sparql)
+    indexes = set()
+    depth = 0
+    for index, token in enumerate(all_tokens):
+        depth += (token.text == "{") - (token.text == "}")
+        if token.text == ";" and depth == 0:  # each operation of an update can declare prefixes
+            prologue.apply_declarations(sparql, token.end_offset)
+        elif token.is_keyword("SERVICE") and (target := _find_service_or_load_target(all_tokens, index)):
+            iri = prologue.expand_prefixed_name(target.text) if target.kind == "pname" else target.text
+            if iri is not None and iri.startswith(f"<{HISTORY}"):
+                indexes.add(index)
+    return indexes
+
+
 def _check_service_host(target: Token | None, hosts: Iterable[str]) -> None:
+    if target is not None and target.text.startswith(f"<{TABLE_IRI_PREFIX}"):
+        return
     if not _is_host_allowed(target, hosts):
         raise UnsupportedOperation(
             f"SERVICE {target.text if target else ''} is not allowed here (sparql.service_hosts)"

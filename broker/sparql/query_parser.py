@@ -129,14 +129,13 @@ class QueryParser(ExpressionParser):
         return expression, variable
 
     def _read_service(self) -> Service:
+        start = self.previous_token.start_offset
         self.accept("SILENT")
         first_variable = len(self.variable_tokens)
-        if self.lookahead == "variable":
-            self.read_variable()
-        else:
-            self.read_iri()
+        endpoint = self.read_variable() if self.lookahead == "variable" else self.read_iri().text
         group = self.read_group_pattern()
-        return Service(frozenset(token.text[1:] for token in self.variable_tokens[first_variable:]), group)
+        variables = frozenset(token.text[1:] for token in self.variable_tokens[first_variable:])
+        return Service(variables, group, endpoint, start)
 
     def _read_values_block(self) -> Values:
         """Read the variables and rows after the keyword VALUES."""

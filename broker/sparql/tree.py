@@ -418,6 +418,8 @@ class Service:
 
     variables: frozenset[str]
     group_pattern: GroupGraphPattern
+    endpoint: str  # the name of a variable, or an IRI in angle brackets
+    start_offset: int
 
 
 @dataclass(slots=True)

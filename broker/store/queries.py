@@ -161,6 +161,8 @@ class QueryRunner:
         validated = self._preparer.prepare(query)
         with translate_query_errors(validated):
             result = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
+            if validated.expected_keys:  # unlike that of a reader process, this store can have changed since the check
+                run_translated_query(self._dataset.store, "ASK { }", validated.build_oxigraph_options())
         form = detect_query_form(result)
         format_ = choose_format(form)
         sink.start(form, format_)

@@ -9,13 +9,14 @@ from functools import lru_cache, partial
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.model import Query, VariableValues
+from triplewire.broker.model import Query, QueryTables, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.update.validation import parse_absolute_iri
@@ -58,6 +59,8 @@ class QueryPreparer:
             prober: The way to measure missing statistics, if the caller may wait for that. Without it, the plan uses
                 only cached statistics, unless the broker has no reader processes.
         """
+        if query.tables is not None:
+            return self._prepare_with_tables(replace(query, tables=None), query.tables, prober)
         given_names = frozenset(variable.value for variable in given[0]) if given else frozenset[str]()
         slot = self._find_slot(query, given_names)
         # Read the version first. If the statistics change during the translation, the next call then translates again.
@@ -74,6 +77,21 @@ class QueryPreparer:
         validated = self._validate_and_translate(query, given_names, FigureReader(self._supply, prober))
         slot.content = version, validated
         return validated
+
+    def _prepare_with_tables(self, query: Query, tables: QueryTables, prober: Prober | None) -> ValidatedQuery:
+        """Prepare a query with placeholders, and fill in its tables. No cache keeps their rows."""
+        validated = self.prepare(query, prober=prober).with_clock(tables.now_ns).with_now_and_values_clause()
+        expected_keys = {}
+        for keys_query, terms in tables.keys.items():
+            text = self.prepare(replace(query, sparql=keys_query), prober=prober).text
+            expected_keys[text] = {str(term) for term in terms}
+        return replace(
+            validated,
+            text=fill_in_tables(validated.text, tables.rows),
+            oxigraph_translation=None,
+            original_text=query.original_sparql,
+            expected_keys=expected_keys,
+        )
 
     def prepare_for_check(self, query: Query) -> ValidatedQuery:
         """Validate a query and translate it, for a check that evaluates nothing and so needs no statistics."""

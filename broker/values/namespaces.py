@@ -16,3 +16,5 @@ VIRTUAL_GRAPH_PREFIXES = (
     "http://rdf4j.org/schema/rdf4j#nil",
     "http://www.ontotext.com/",
 )
+# The histories that SERVICE reads, and the properties of that clause.
+HISTORY = "urn:triplewire:history:"

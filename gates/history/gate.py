@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from pyoxigraph import QueryResultsFormat
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import TooManyRequests, UnsupportedMediaType
+from triplewire.broker.errors import UnsupportedMediaType
 from triplewire.broker.history.history import History
-from triplewire.broker.history.points import Period, format_time
 from triplewire.broker.history.read.groups import KeyTable
 from triplewire.broker.history.read.listing import describe_history
 from triplewire.broker.history.read.pages import PageReader
 from triplewire.broker.history.read.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
+from triplewire.broker.model import Query
+from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.broker.wire.serializers import convert_tsv_results
 from triplewire.gates.anonymous import refuse_anonymous_remote_access
@@ -35,10 +34,10 @@ from triplewire.gates.http.response import (
 from triplewire.gates.sparql.query import await_unless_disconnected
 
 from .keys_query import evaluate_keys_query
-from .parameters import choose_format, format_page_start, parse_key_terms, parse_selection
+from .parameters import choose_format, format_page_start, format_periods, parse_key_terms, parse_selection
 from .paths import read_history_name
+from .read_threads import ReadThreads
 
-_MAX_PERIODS_IN_HEADER = 20  # proxies limit the size of headers
 _NO_STORE_HEADER = ("Cache-Control", "no-store")
 
 
@@ -54,10 +53,7 @@ class HistoryGate:
     ) -> None:
         self._get_histories = get_histories
         self._get_scheduler = get_scheduler
-        self._timeout_s = limits.query_s
-        self._threads = ThreadPoolExecutor(scheduler.readers, "history-reader")
-        self._max_pending_reads = scheduler.readers + scheduler.reader_queue_size
-        self._pending_reads: set[ReadDeadline] = set()
+        self._threads = ReadThreads(scheduler, limits)
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with the list of histories, or with the selected rows of one.
@@ -72,7 +68,7 @@ class HistoryGate:
         with request.reserve_client_quota("queries"):
             if name is None:
                 terms = parse_key_terms("key", parameters.get_all("key"))
-                reading = self._run_on_thread(partial(_list_histories, histories.values(), terms))
+                reading = self._threads.run(partial(_list_histories, histories.values(), terms))
             else:
                 reading = self._read_history(histories[name], parameters, request)
             await response.send(*await await_unless_disconnected(request, reading))
@@ -85,26 +81,15 @@ class HistoryGate:
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
         if (sparql := parameters.get_single("keys")) is not None:
-            await refuse_anonymous_remote_access(sparql, request.client_access)
-            keys_tsv = await evaluate_keys_query(self._get_scheduler(), sparql, request.client_access.rights)
-        return await self._run_on_thread(partial(_read_rows, history, selection, keys_tsv, format_))
-
-    async def _run_on_thread(self, read: Callable[[ReadDeadline], UnencodedHttpReply]) -> UnencodedHttpReply:
-        if len(self._pending_reads) >= self._max_pending_reads:
-            raise TooManyRequests("too many reads of histories are waiting (scheduler.reader_queue_size)")
-        deadline = ReadDeadline(self._timeout_s)
-        self._pending_reads.add(deadline)
-        try:
-            return await asyncio.get_running_loop().run_in_executor(self._threads, read, deadline)
-        finally:
-            deadline.cancel()
-            self._pending_reads.remove(deadline)
+            scheduler = self._get_scheduler()
+            await refuse_anonymous_remote_access(sparql, request.client_access, scheduler.sparql_config)
+            query = Query(sparql.removeprefix(BOM), (), (), request.client_access.rights.readable_graphs)
+            keys_tsv = await evaluate_keys_query(scheduler, query)
+        return await self._threads.run(partial(_read_rows, history, selection, keys_tsv, format_))
 
     def close(self) -> None:
         """Cancel the reads in progress, and wait for the threads."""
-        for deadline in self._pending_reads:
-            deadline.cancel()
-        self._threads.shutdown()
+        self._threads.close()
 
 
 async def _read_parameters(request: HttpRequest) -> UrlParameters:
@@ -135,17 +120,7 @@ def _read_rows(
     if page.next_page_start is not None:
         headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))
     if page.missing_periods:
-        headers.append((MISSING_PERIODS_HEADER, _format_periods(page.missing_periods)))
+        headers.append((MISSING_PERIODS_HEADER, format_periods(page.missing_periods)))
     assert isinstance(format_.oxigraph_format, QueryResultsFormat)
     body = convert_tsv_results(page.tsv.encode(), format_.oxigraph_format)  # so it looks like the results of a query
     return UnencodedHttpReply(200, format_.content_type, body, headers)
-
-
-def _format_periods(periods: list[Period]) -> str:
-    """Write periods as ISO 8601 intervals. If there are too many, one interval covers the oldest ones."""
-    if len(periods) > _MAX_PERIODS_IN_HEADER:
-        oldest, periods = periods[: 1 - _MAX_PERIODS_IN_HEADER], periods[1 - _MAX_PERIODS_IN_HEADER :]
-        periods.insert(0, Period(oldest[0].start_us, max(period.end_us or 0 for period in oldest)))
-    return ", ".join(
-        "/".join(".." if time_us is None else format_time(time_us) for time_us in period) for period in periods
-    )

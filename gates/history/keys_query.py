@@ -1,4 +1,4 @@
-"""The evaluation of the query in the parameter `keys`."""
+"""The evaluation of a query that selects keys, such as that in the parameter `keys`."""
 
 from __future__ import annotations
 
@@ -6,20 +6,17 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, RequestTooLarge
 from triplewire.broker.history.read.reading import MAX_ROWS
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.rights import Rights
-from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT, ResponseFormat
 
 _MAX_RESULTS_BYTES = 32 * 1024 * 1024
 
 
-async def evaluate_keys_query(scheduler: Scheduler, sparql: str, rights: Rights) -> bytes:
-    """Evaluate a SELECT like any other query of a client with these rights, and return its results as TSV.
+async def evaluate_keys_query(scheduler: Scheduler, query: Query) -> bytes:
+    """Evaluate a SELECT like any other query, and return its results as TSV.
 
     Raises:
         BrokerError: The query is invalid, is not a SELECT, or exceeds a limit.
     """
-    query = Query(sparql.removeprefix(BOM), (), (), rights.readable_graphs)
     results = await scheduler.query(query, _choose_format)
     tsv = bytearray()
     row_count = -1  # the first line is the header

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, tzinfo
+from datetime import UTC, datetime, tzinfo
 from itertools import product
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time, to_microseconds
+from triplewire.broker.history.points import (
+    MAX_TIME_US,
+    MIN_TIME_US,
+    Period,
+    format_time,
+    parse_term,
+    parse_time,
+    to_datetime,
+    to_microseconds,
+)
 from triplewire.broker.history.read.intervals import (
     DAY_US,
     FIRST_MONDAY,
@@ -20,6 +29,7 @@ from triplewire.broker.history.read.intervals import (
 from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
+from triplewire.broker.values.relative_times import parse_relative_time
 from triplewire.broker.values.times import parse_time_option
 from triplewire.broker.values.zones import ZONE_DESCRIPTION, parse_zone
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
@@ -42,6 +52,7 @@ _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
 _SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
 _MAX_DURATION_CHARS = 40
 _MAX_LAST_COUNT = 10**9
+_MAX_PERIODS_IN_HEADER = 20  # proxies limit the size of headers
 
 
 def choose_format(parameters: UrlParameters, accept: str | None) -> ResponseFormat:
@@ -59,19 +70,24 @@ def parse_selection(
     key_variables: Sequence[str],
     max_hold_us: int | None = None,
     restarts: bool | None = None,
+    now_us: int | None = None,
 ) -> Selection:
-    """Parse the parameters of a read, given the variables of the history's key and the defaults in its settings."""
+    """Parse the parameters of a read, given the variables of the history's key and the defaults in its settings.
+
+    Relative times count from `now_us`, or else from the present.
+    """
     for first, second in _CONFLICTS:
         if first in parameters and second in parameters:
             raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
     zone = _parse_zone(parameters.get_single("timezone"))
-    start_us = _parse_time(parameters, "from", zone, MIN_TIME_US)
-    end_us = _parse_time(parameters, "to", zone, MAX_TIME_US)
+    now = datetime.now(zone) if now_us is None else to_datetime(now_us).astimezone(zone)
+    start_us = _parse_time(parameters, "from", now, MIN_TIME_US)
+    end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
     if start_us > end_us:
         raise MalformedRequest("the parameter from is later than to")
     last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
     if "at" in parameters:
-        end_us = _parse_time(parameters, "at", zone, MAX_TIME_US) + 1
+        end_us = _parse_time(parameters, "at", now, MAX_TIME_US) + 1
         last_count = 1
     intervals = _parse_intervals(parameters, zone)
     if (choice := _parse_choice(parameters, "restarts", list(RESTARTS))) is not None:
@@ -163,16 +179,18 @@ def _parse_zone(name: str | None) -> tzinfo:
         raise _invalid("timezone", name, ZONE_DESCRIPTION) from error
 
 
-def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: int) -> int:
+def _parse_time(parameters: UrlParameters, name: str, now: datetime, default_us: int) -> int:
     text = parameters.get_single(name)
     if text is None:
         return default_us
+    zone = now.tzinfo or UTC
     time_us = parse_time(_remove_spaces(text), zone)  # XSD's forms, which include a date with an offset
     if time_us is None:
         try:
-            moment = parse_time_option(text)  # with its spaces, because "08 00" need not be 08+00
+            # The text keeps its spaces, because "08 00" need not be 08+00.
+            moment = parse_relative_time(text, now) or parse_time_option(text)
         except ValueError as error:
-            raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date") from error
+            raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z or now-15m, or a date") from error
         time_us = to_microseconds(moment if moment.tzinfo else moment.replace(tzinfo=zone))
     return min(max(time_us, MIN_TIME_US), MAX_TIME_US)
 
@@ -239,6 +257,16 @@ def _parse_page_start(token: str | None) -> PageStart | None:
 def format_page_start(page_start: PageStart) -> str:
     """Return the value of `page` that leads to a page."""
     return ".".join(map(str, page_start))
+
+
+def format_periods(periods: list[Period]) -> str:
+    """Write periods as ISO 8601 intervals. If there are too many, one interval covers the oldest ones."""
+    if len(periods) > _MAX_PERIODS_IN_HEADER:
+        oldest, periods = periods[: 1 - _MAX_PERIODS_IN_HEADER], periods[1 - _MAX_PERIODS_IN_HEADER :]
+        periods.insert(0, Period(oldest[0].start_us, max(period.end_us or 0 for period in oldest)))
+    return ", ".join(
+        "/".join(".." if time_us is None else format_time(time_us) for time_us in period) for period in periods
+    )
 
 
 def _invalid(name: str, text: str | None, requirement: str) -> MalformedRequest:

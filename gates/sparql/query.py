@@ -174,7 +174,7 @@ class QueryGate:
             return find_requested_format(format_names, form) or _negotiate_result_format(request.header("accept"), form)
 
         with request.reserve_client_quota("queries"):
-            await refuse_anonymous_remote_access(query.sparql, request.client_access)
+            await refuse_anonymous_remote_access(query.sparql, request.client_access, self._scheduler.sparql_config)
             await self._evaluate_and_send(
                 request,
                 response,

@@ -87,7 +87,7 @@ class ServerSentEventsGate:
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
         with request.reserve_client_quota("subscriptions"), _reserve_anonymous_socket(request):
-            await refuse_anonymous_remote_access(query.sparql, request.client_access)
+            await refuse_anonymous_remote_access(query.sparql, request.client_access, self._scheduler.sparql_config)
             await self._run_subscription(query, request, response)
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:

@@ -211,7 +211,7 @@ class WebSocketSession:
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         query = request.query
-        await refuse_anonymous_remote_access(query.sparql, access)
+        await refuse_anonymous_remote_access(query.sparql, access, self._scheduler.sparql_config)
         if access.rights.readable_graphs is not None:
             query = replace(query, readable_graphs=access.rights.readable_graphs)
         if request.wants_order:

@@ -6,7 +6,7 @@ import math
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -32,7 +32,7 @@ from .meter_summaries import METER_AGGREGATES
 from .reading import MAX_ROWS, HistorySnapshot, PageStart, Selection, Series
 from .summaries import KnownTime
 
-_MAX_RESPONSE_CHARS = 64 * 1024 * 1024
+MAX_RESPONSE_CHARS = 64 * 1024 * 1024
 # A device that sends its local time without a zone is less far ahead.
 _MAX_LAST_POINT_AHEAD_S = 86_400
 _CACHED_TIME_COUNT = 10_000
@@ -54,7 +54,12 @@ class PageReader:
     """One read of a selection from a snapshot. `key_table` narrows the selection, and labels its series."""
 
     def __init__(
-        self, history: History, snapshot: HistorySnapshot, selection: Selection, key_table: KeyTable | None = None
+        self,
+        history: History,
+        snapshot: HistorySnapshot,
+        selection: Selection,
+        key_table: KeyTable | None = None,
+        now_us: int | None = None,
     ) -> None:
         self._history = history
         self._snapshot = snapshot
@@ -66,7 +71,7 @@ class PageReader:
         if key_table is not None:
             matches.append(set(self._labels))
         self._matches = set.intersection(*matches) if matches else None  # None stands for all series
-        self._now_us = time.time_ns() // 1000
+        self._now_us = now_us or time.time_ns() // 1000
         self._known_time = KnownTime(snapshot.missing_periods, self._now_us)
         self._intervals = self._choose_intervals()
         self._aggregation = Aggregation(snapshot, selection, self._intervals, self._known_time, self._now_us)
@@ -90,7 +95,7 @@ class PageReader:
         next_page_start = None
         for series, time_us, prefixes, cells in self._read_groups() if selection.combination else self._read_series():
             # A page cannot start among the rows that one point has for its several labels.
-            if lines and (len(lines) + len(prefixes) > (selection.limit or MAX_ROWS) or size > _MAX_RESPONSE_CHARS):
+            if lines and (len(lines) + len(prefixes) > (selection.limit or MAX_ROWS) or size > MAX_RESPONSE_CHARS):
                 if selection.limit is None or series is None:
                     raise self._build_size_error(has_too_many_rows=len(lines) + len(prefixes) > MAX_ROWS)
                 next_page_start = PageStart(series.id, zlib.crc32(series.key.encode()), time_us)
@@ -101,20 +106,10 @@ class PageReader:
                 size += len(lines[-1])
         if selection.is_ordered_by_time:
             lines = [lines[index] for index in sorted(range(len(lines)), key=times.__getitem__)]
-        header = "\t".join(f"?{name}" for name in self._list_columns())
+        columns = list_columns(selection, self._history.definition.key_columns, self._label_columns)
+        header = "\t".join(f"?{name}" for name in columns)
         cursor = self._history.file.recent_points.format_cursor(self._snapshot.commit_count)
         return Page("\n".join([header, *lines, ""]), cursor, next_page_start, self._list_missing_periods())
-
-    def _list_columns(self) -> list[str]:
-        selection = self._selection
-        if selection.combination:
-            return [*self._label_columns, "time", SERIES_COLUMN, *selection.aggregates]
-        return [
-            *self._history.definition.key_columns,
-            *self._label_columns,
-            "time",
-            *(selection.aggregates or ["value"]),
-        ]
 
     def _list_missing_periods(self) -> list[Period]:
         selection = self._selection
@@ -317,7 +312,7 @@ class PageReader:
         if selection.combination or selection.is_ordered_by_time:
             advice = "select a shorter range or fewer keys"
         if not has_too_many_rows:
-            return RequestTooLarge(f"the rows have more than {_MAX_RESPONSE_CHARS} characters; {advice}")
+            return RequestTooLarge(f"the rows have more than {MAX_RESPONSE_CHARS} characters; {advice}")
         spans = {series: span for series in self._list_series() if (span := self._snapshot.find_time_span(series))}
         all_labels = [labels for series in spans for labels in self._labels.get(series, _NO_LABELS)]
         interval_count = MAX_ROWS // len(set(all_labels) if selection.combination else all_labels)
@@ -328,6 +323,13 @@ class PageReader:
             span_us = max(min(last, selection.end_us) - max(first, selection.start_us) for first, last in ranges)
             advice = f"aggregate them with every={suggest_duration(span_us, interval_count)}, or {advice}"
         return RequestTooLarge(f"there are more than {MAX_ROWS} rows; {advice}")
+
+
+def list_columns(selection: Selection, key_columns: Sequence[str], label_columns: Sequence[str] = ()) -> list[str]:
+    """Return the names of the columns in the response to a selection."""
+    if selection.combination:
+        return [*label_columns, "time", SERIES_COLUMN, *selection.aggregates]
+    return [*key_columns, *label_columns, "time", *(selection.aggregates or ["value"])]
 
 
 def _format_aggregates(values: Iterable[float | None]) -> str:

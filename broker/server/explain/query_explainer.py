@@ -15,6 +15,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, Term
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.network_access import refuse_history_clauses
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.wire.media import JSON_RESULTS_FORMAT
 from triplewire.spu.analysis.analysis import QueryAnalysis
@@ -52,9 +53,10 @@ class QueryExplainer:
         If the results can change without an update, as time passes, `next` is the earliest time at which they may.
 
         Raises:
-            BrokerError: The query is too long or too complex.
+            BrokerError: The query is too long or too complex, or reads a history.
         """
         check_query_limits(query.sparql, self._config.limits)
+        await asyncio.to_thread(refuse_history_clauses, query.sparql, self._scheduler.sparql_config)
         reevaluation_interval_s = self._config.scheduler.reevaluation_interval_s
         explanation = await asyncio.to_thread(
             explain_query,

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.engine.result_stream import QueryResultStream
+from triplewire.broker.engine.scheduler import QueryStarter
 from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
+from triplewire.broker.model import Query
 from triplewire.broker.replication import history_edits
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.tasks import run_in_worker
@@ -24,6 +27,7 @@ from .section_digests import SectionDigests
 
 if TYPE_CHECKING:
     from triplewire.broker.history.definition import HistoryDefinition
+    from triplewire.gates.history.sparql.runner import HistoryQueryRunner
 
     from .history_service import HistoryService
 
@@ -47,6 +51,8 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         super().__init__(context)
         self._service: HistoryService | None = None
         self._exchange = history_exchange.DefinitionExchange(context)
+        self._query_runner: HistoryQueryRunner | None = None
+        context.engine.scheduler.run_history_query = self._run_query
 
     @staticmethod
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> dict[str, HistoryDefinition]:
@@ -84,6 +90,18 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         await run_in_worker(self._service.worker, change.inspect)
         return change
 
+    async def _run_query(self, query: Query, start_query: QueryStarter) -> QueryResultStream:
+        # A broker without histories takes this path too, so that it responds like one whose histories are hidden.
+        if self._query_runner is None:
+            from triplewire.gates.history.sparql.runner import HistoryQueryRunner
+
+            self._query_runner = HistoryQueryRunner(
+                lambda: {} if self._service is None else self._service.recorder.histories,
+                self.context.engine.scheduler,
+                self.context.config,
+            )
+        return await self._query_runner.run(query, start_query)
+
     def status(self) -> Status:
         """Return the counters and problems of the histories."""
         if self._service is None:
@@ -117,6 +135,8 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
 
     def close(self) -> None:
         """End the reads, commit the waiting points, and close the files."""
+        if self._query_runner is not None:
+            self._query_runner.close()
         if self._service is not None:
             self._service.close()
 

@@ -35,6 +35,10 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,
 }
+# An option that maps translated keys queries to the results that they may have (see `QueryTables.keys`).
+EXPECTED_KEYS_OPTION = "expected_keys"
+# The message is all that a reader process passes on of an exception.
+KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
 
 
@@ -52,5 +56,19 @@ def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None
 def run_translated_query(
     store: Store, text: str, options: Mapping[str, Any] | None = None
 ) -> QuerySolutions | QueryBoolean | QueryTriples:
-    """Evaluate a translated query. `options` and the errors are those of `Store.query`."""
+    """Evaluate a translated query. `options` and the errors are those of `Store.query`.
+
+    With `EXPECTED_KEYS_OPTION`, also raise `ValueError` if a keys query has an unexpected result.
+    """
+    if options is not None and EXPECTED_KEYS_OPTION in options:
+        options = dict(options)
+        for keys_query, keys in options.pop(EXPECTED_KEYS_OPTION).items():
+            if not _has_only_keys(store, keys_query, options, keys):
+                raise ValueError(KEYS_CHANGED_MESSAGE)
     return store.query(text, **add_workaround_functions(text, options))
+
+
+def _has_only_keys(store: Store, keys_query: str, options: Mapping[str, Any], keys: set[str]) -> bool:
+    solutions = run_translated_query(store, keys_query, options)
+    assert isinstance(solutions, QuerySolutions)
+    return all(str(solution[0]) in keys for solution in solutions)

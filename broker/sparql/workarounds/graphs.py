@@ -23,6 +23,7 @@ from triplewire.broker.sparql.tree import (
     NamedGraphPattern,
     OptionalPattern,
     Select,
+    Service,
     SubSelect,
     TriplesBlock,
     UnionPattern,
@@ -69,7 +70,7 @@ def rewrite_group_in_graph(group: GroupGraphPattern, context: GroupContext, rewr
             if isinstance(name, str):
                 _add_graph_column(select, name, context, rewriter)
             rewriter.enclose_content(group, "LATERAL {", "}")
-        case [Values() | NamedGraphPattern(), *_] if not _starts_with_triples(group):
+        case [Values() | Service() | NamedGraphPattern(), *_] if not _starts_with_triples(group):
             rewriter.insert_after(group.start_offset, MATCH_ACTIVE_GRAPH)
     if isinstance(name, str) and any(isinstance(element, Minus) for element in group.elements):
         _disable_disjoint_minus(group, rewriter)

@@ -1,0 +1,100 @@
+"""The reading of a query's tables, which are either complete or an error."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from pyoxigraph import Triple
+
+from triplewire.broker.errors import IncompleteRange, RequestTooLarge
+from triplewire.broker.history.history import History
+from triplewire.broker.history.points import MIN_TIME_US, format_time
+from triplewire.broker.history.read.pages import MAX_RESPONSE_CHARS, PageReader
+from triplewire.broker.history.read.reading import MAX_ROWS, HistorySnapshot, ReadDeadline, Selection, open_snapshot
+from triplewire.broker.model import Term
+from triplewire.broker.sparql.placeholders import ABSENT_IRI
+from triplewire.broker.sparql.tables import format_rows
+from triplewire.gates.history.parameters import format_periods
+
+from .clauses import Clause
+
+_TOO_LARGE_MESSAGE = (
+    f"the query reads more than {MAX_ROWS} rows or {MAX_RESPONSE_CHARS} characters from histories; "
+    "use a shorter range or fewer keys, or aggregates such as h:mean with a longer h:every"
+)
+
+
+class Read(NamedTuple):
+    """A clause, with its history and the rows that it selects."""
+
+    clause: Clause
+    history: History
+    selection: Selection
+
+    def list_keys_queries(self) -> dict[int, str]:
+        """Return the keys queries that may narrow the read, by the position of their column in the key."""
+        selection = self.selection
+        is_whole_history = selection.aggregates and selection.intervals is None and selection.start_us == MIN_TIME_US
+        if is_whole_history and "time" in self.clause.variables:
+            return {}  # that time is the first of all keys that are read
+        return {
+            position: self.clause.keys_queries[column]
+            for position, column in enumerate(self.history.definition.key_columns)
+            if column in self.clause.keys_queries and not selection.key_terms[position]
+        }
+
+
+def read_tables(reads: Sequence[Read], keys: Mapping[str, set[Term]], now_us: int, deadline: ReadDeadline) -> list[str]:
+    """Return the rows of each read for a VALUES block. `keys` has the results of the keys queries that apply.
+
+    Raises:
+        BrokerError: A range is incomplete, the reads together exceed a limit, or a file cannot be read.
+    """
+    tables = [""] * len(reads)
+    row_count = 0
+    for history in dict.fromkeys(read.history for read in reads):
+        with open_snapshot(history, deadline) as snapshot:
+            for index, read in enumerate(reads):
+                if read.history is history:
+                    rows = _read_rows(read, snapshot, keys, now_us)
+                    tables[index] = "".join(rows)
+                    row_count += len(rows)
+                    if row_count > MAX_ROWS or sum(map(len, tables)) > MAX_RESPONSE_CHARS:
+                        raise RequestTooLarge(_TOO_LARGE_MESSAGE)
+    return tables
+
+
+def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Term]], now_us: int) -> list[str]:
+    _check_age(read, now_us)
+    key_terms = list(read.selection.key_terms)
+    for position, keys_query in read.list_keys_queries().items():
+        if keys_query in keys:
+            terms = tuple(term for term in keys[keys_query] if not isinstance(term, Triple))
+            key_terms[position] = terms or (ABSENT_IRI,)  # no terms would select all keys
+    selection = replace(read.selection, key_terms=tuple(key_terms))
+    try:
+        page = PageReader(read.history, snapshot, selection, now_us=now_us).read()
+    except RequestTooLarge as error:  # its advice is to read pages, which a query cannot
+        raise RequestTooLarge(_TOO_LARGE_MESSAGE) from error
+    if page.missing_periods:
+        raise IncompleteRange(
+            f"the history {read.clause.name} lacks the points of {format_periods(page.missing_periods)} at this "
+            "broker; choose another range with h:from and h:to"
+        )
+    return format_rows(page.tsv, read.clause.variables)
+
+
+def _check_age(read: Read, now_us: int) -> None:
+    """Refuse a range with a bound whose points `max_age` deletes. Without a start, a range means what is kept."""
+    max_age_us = read.history.definition.max_age_us
+    if max_age_us is None:
+        return
+    oldest_us = now_us - max_age_us
+    if MIN_TIME_US < read.selection.start_us < oldest_us or read.selection.end_us < oldest_us:
+        name = read.clause.name
+        raise IncompleteRange(
+            f"the history {name} keeps no points before {format_time(oldest_us)} (history.{name}.max_age); "
+            "choose a later range, or leave out h:from"
+        )
