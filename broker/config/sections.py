@@ -83,6 +83,7 @@ class SecurityConfig:
     unauthenticated_timeout_s: float = 30.0
     token_cache_size: int = 10_000
     attempts_per_minute: int = 60
+    java_challenge: Annotated[str, one_of("basic", "bearer")] = "basic"
     secret_kib: int = 19_456
     secret_rounds: int = 2
     provider: str = ""
@@ -313,6 +314,7 @@ class StreamConfig:
     keep: bool = False
     level: Annotated[int, between(1, 9)] = 6  # zlib's compression level
     store_graph: str = ""
+    store_mode: Annotated[str, one_of("", "add", "copy")._replace(requirement_text='be "add" or "copy"')] = ""
     query: str = ""
     jsap: FileName = ""
     id: str = ""

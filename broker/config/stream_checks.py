@@ -31,6 +31,8 @@ ALLOWED_SETTINGS_BY_STREAM_KIND = {
     "filter": ("of", "only", "python"),
     "relay": ("url", "login", "identity", "credentials", "ca"),
 }
+# A filter drops changes, and in a join one input could remove a triple that another still states.
+COPYABLE_STREAM_KINDS = ("subscription", "relay")
 
 
 def is_stream_name(name: str) -> bool:
@@ -69,6 +71,9 @@ def check_stream_dependencies(name: str, stream: StreamConfig, config: Config, o
         raise ConfigError(f"streams.{name}.overlay needs relay.trackers")
     if stream.keep and not config.store.data:
         raise ConfigError(f"streams.{name}.keep needs a directory: store.data")
+    if stream.kind == "relay" and stream.store_mode == "copy" and config.store.data and not stream.keep:
+        # After a crash, the mirror would continue after events that it had not yet stored.
+        raise ConfigError(f'streams.{name}.keep is required for a mirror with store_mode = "copy" and store.data')
     if stream.store_graph and config.follow.url and config.follow.updates == "refuse":
         raise ConfigError(f'streams.{name}.store_graph and follow.updates = "refuse" exclude each other')
 
@@ -91,6 +96,13 @@ def check_stream(name: str, stream: StreamConfig) -> None:
     if stream.store_graph and not _ABSOLUTE_IRI.match(stream.store_graph):
         raise ConfigError(
             f"{path}.store_graph must be an absolute IRI or have a declared prefix, not {stream.store_graph!r}"
+        )
+    if stream.store_mode and not stream.store_graph:
+        raise ConfigError(f"{path}.store_mode needs {path}.store_graph")
+    if stream.store_mode == "copy" and stream.kind not in (*COPYABLE_STREAM_KINDS, "none"):
+        raise ConfigError(
+            f'{path}.store_mode = "copy" needs all changes of one query, so the kind must be '
+            f"{' or '.join(COPYABLE_STREAM_KINDS)}, not {stream.kind}"
         )
 
 

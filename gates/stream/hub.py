@@ -25,6 +25,7 @@ from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator,
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.sources.checkpoint import ReaderCheckpoint
+from triplewire.gates.stream.sources.copy_state import CopyState
 from triplewire.gates.stream.sources.join import MergedStreamsSource
 from triplewire.gates.stream.sources.reader import HistoryReader
 from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
@@ -33,6 +34,7 @@ from triplewire.gates.subscribers.internal_subscription import load_configured_q
 
 from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
 from .source_graphs import QueryGraphLister, add_earlier_source_graphs, find_source_graphs
+from .store_modes import check_store_mode
 from .stream import (
     STREAMS_FOLDER,
     Stream,
@@ -235,6 +237,8 @@ class StreamHub:
             source_error = "" if source is None else source.last_error
             store_problem = "" if managed.store_sink is None else managed.store_sink.problem
             reason = managed.stream.history.last_persistence_error or store_problem or source_error
+            if not reason and managed.store_sink is not None and managed.store_sink.copy_state is not None:
+                reason = managed.store_sink.copy_state.problem  # last, because the others name its cause
             if reason:
                 return f"{name}: {reason}"
         return ""
@@ -251,6 +255,8 @@ class StreamHub:
             raise ConfigError(f"streams.{name}.url: adding a remote stream at run time requires security.enabled")
         if config.kind == "none" or len(self._streams_by_name) >= self._config.stream.streams:
             raise ConfigError(f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)")
+        others = {other: managed.stream.config for other, managed in self._streams_by_name.items()}
+        check_store_mode(name, others | {name: config})
 
     def _create_stream(self, name: str, config: StreamConfig, mirror_position_path: Path | None = None) -> None:
         create_source = self._build_event_source_factory(name, config, mirror_position_path)
@@ -308,8 +314,19 @@ class StreamHub:
             log.warning("%s: after a restart, events of other relays may be stored twice or not at all", stream.name)
         streams = [stream, *(managed.stream for managed in self._streams_by_name.values())]
         published_ids = [each.source_id for each in streams if each.config.kind == "publish"]
-        nesting = self._config.limits.nesting
-        return StoreSink(stream, graph, self._graph_writer, nesting, checkpoint, published_stream_ids=published_ids)
+        copy_state = CopyState(stream.config, None if folder is None else folder / f"{stream.name}.exact")
+        is_copy = stream.config.store_mode == "copy"
+        if not is_copy:
+            copy_state.record_gap()  # in case the graph was a copy, and becomes one again later
+        return StoreSink(
+            stream,
+            graph,
+            self._graph_writer,
+            self._config.limits.nesting,
+            checkpoint,
+            published_stream_ids=published_ids,
+            copy_state=copy_state if is_copy else None,
+        )
 
     def _open_input_reader(self, input_name: str, target: Feed) -> HistoryReader:
         """Open the reader of a derived stream's input. If both streams are persistent, it continues after a restart."""

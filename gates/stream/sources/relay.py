@@ -53,6 +53,7 @@ _PROBE_TIMEOUT_S = 10.0
 _MAX_FAILING_ATTEMPT_S = 10.0  # including its backoff; a longer attempt is waiting for the head of its response
 _GATEWAY_ERROR_STATUSES = frozenset({502, 503, 504})
 _MAX_EVENTS_SEARCHED_FOR_POSITION = 100
+_ALL_PAST_EVENTS = "past-events-limit=999999999"
 
 
 def upstream_url(name: str, config: StreamConfig) -> str:
@@ -113,8 +114,10 @@ class RemoteStreamSource:
         """Copy events until the connection must be replaced."""
         url = self._upstream_url
         if is_tracker_url(url):  # A tracker may choose a different relay, also after a restart.
-            url = f"{url}{'&' if '?' in url else '?'}overlap={self._choose_replay_overlap_s():g}"
+            url = _add_url_parameter(url, f"overlap={self._choose_replay_overlap_s():g}")
         self._position = self._find_position_in_history() or self._position
+        if self._position is None and self._target_feed.config.store_mode == "copy":
+            url = _add_url_parameter(url, _ALL_PAST_EVENTS)  # A copy needs the query's initial results.
         if self._position is not None and self._position.published_at is not None:
             self._last_event_published_at = self._position.published_at
         async with AsyncStreamConsumer(
@@ -295,6 +298,10 @@ class RemoteStreamSource:
 
     def _count_connection(self) -> None:
         self.connection_count += 1
+
+
+def _add_url_parameter(url: str, parameter: str) -> str:
+    return f"{url}{'&' if '?' in url else '?'}{parameter}"
 
 
 def _get_upstream_id(event: Item) -> str | None:

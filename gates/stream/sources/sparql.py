@@ -37,8 +37,9 @@ from .publishing import create_missed_period_marker, publish_with_retry
 
 RESULTS_MEDIA_TYPE = "application/sparql-results+json"
 _TURTLE_MEDIA_TYPE = "text/turtle"
+FIRST_EVENT_TYPE = "first"
 REMOVAL_EVENT_TYPE = "removed"
-_GRAPH_CHANGE_EVENT_TYPES = frozenset({"first", "added", REMOVAL_EVENT_TYPE})
+_GRAPH_CHANGE_EVENT_TYPES = frozenset({FIRST_EVENT_TYPE, "added", REMOVAL_EVENT_TYPE})
 _EVENT_ID_END = re.compile(r"#[0-9]+(-removed)?\Z")
 
 
@@ -94,7 +95,7 @@ class SparqlSubscriptionSource(InternalSubscription):
             )
         if notification.delta.added or not notification.sequence:
             body = _serialize_turtle(notification.delta.added)
-            event_type = "added" if notification.sequence else "first"
+            event_type = "added" if notification.sequence else FIRST_EVENT_TYPE
             events.append(Item(event_id, self._target_feed.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type))
         return events
 
@@ -110,7 +111,7 @@ def is_graph_change(event: Item) -> bool:
 
 def _notification_event_type(notification: Notification) -> str:
     if not notification.sequence:
-        return "first"
+        return FIRST_EVENT_TYPE
     if notification.delta.added and notification.delta.removed:
         return "changed"
     return "added" if notification.delta.added else "removed"

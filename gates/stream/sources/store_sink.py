@@ -5,9 +5,10 @@ update. Until then the history retains them, and publishers wait once `MAX_UNSTO
 is retried for as long as the store is failing. An event that is malformed, or that the store refuses, is skipped and
 reported, but remains in the stream.
 
-**Changes.** The events of a CONSTRUCT subscription (`sparql.py`) also remove triples. A removal begins an update, which
-includes the additions that follow it, so a value is replaced in one step. An event that a client has published to this
-broker never removes triples, because the right to publish must not include that.
+**Copies.** A sink only adds triples, unless it keeps a copy of a CONSTRUCT subscription's results (`sparql.py`). Then
+the initial results replace the graph. A removal begins an update, which includes the additions that follow it, so a
+value is replaced in one step. An event that a client has published to this broker never enters a copy, because the
+right to publish must not include removals.
 
 **Crashes.** A persistent stream records in a checkpoint how far the store has confirmed, and resumes there at the next
 start. A crash between the update and the checkpoint stores one batch twice. That has the same result
@@ -18,14 +19,15 @@ persistent loses its backlog along with its history.
 from __future__ import annotations
 
 import asyncio
+import enum
 import hashlib
 import logging
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from triplewire.broker.errors import BrokerError
+from triplewire.broker.errors import BrokerError, MalformedRequest
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
@@ -38,9 +40,10 @@ from triplewire.gates.stream.losses import LossReport
 from triplewire.gates.stream.stream import BacklogFull
 
 from .checkpoint import ReaderCheckpoint
+from .copy_state import CopyState
 from .event_triples import is_rdf_event, parse_event_triples, run_parser, skolemize_by_label, skolemize_by_order
 from .reader import HistoryReader
-from .sparql import REMOVAL_EVENT_TYPE, is_graph_change
+from .sparql import FIRST_EVENT_TYPE, REMOVAL_EVENT_TYPE, is_graph_change
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -53,12 +56,21 @@ _MAX_RETRY_DELAY_S = 5.0
 _MAX_UNREPORTED_RETRYING_S = 2.0
 
 
+class _Action(enum.Enum):
+    ADD = enum.auto()
+    REMOVE = enum.auto()
+    REPLACE = enum.auto()
+
+
+_COPY_ACTIONS_BY_EVENT_TYPE = {FIRST_EVENT_TYPE: _Action.REPLACE, REMOVAL_EVENT_TYPE: _Action.REMOVE}
+
+
 class _Change(NamedTuple):
-    """The N-Triples that one event adds to the graph, or removes from it."""
+    """The N-Triples of one event, and what the event does with them."""
 
     event_id: str
     triples: str
-    is_removal: bool
+    action: _Action = _Action.ADD
 
 
 class _Stopped(Exception):
@@ -69,7 +81,7 @@ class StoreSink(FeedWrapper):
     """A wrapper of a stream that also stores the RDF of each event in the graph `target_graph_iri`.
 
     After a restart, a persistent stream continues after the event that `checkpoint` records. `published_stream_ids` are
-    the Source-Ids of the streams through which clients' events can get here.
+    the Source-Ids of the streams through which clients' events can get here. With `copy_state`, the graph is a copy.
     """
 
     def __init__(
@@ -81,10 +93,12 @@ class StoreSink(FeedWrapper):
         checkpoint: ReaderCheckpoint | None = None,
         *,
         published_stream_ids: Collection[str] = (),
+        copy_state: CopyState | None = None,
     ) -> None:
         super().__init__(feed)
         self.reader = HistoryReader(feed, checkpoint)
         self.stored_event_count = 0
+        self.copy_state = copy_state
         self._target_graph_iri = target_graph_iri
         self._graph_writer = graph_writer
         self._max_depth = max_depth
@@ -124,12 +138,27 @@ class StoreSink(FeedWrapper):
         """Store the RDF of the stream's events in the target graph, in order, until the stream ends."""
         # The reader records a batch in its checkpoint when the next is requested, and so only after it is stored.
         async for entries in self.reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
-            changes = [change for entry in entries if (change := await self._read_change(entry)) is not None]
             try:
-                for group in _split_before_removals(changes):
-                    await self._store_changes(group)
+                await self._store_entries(entries)
             except _Stopped:
                 return
+
+    async def _store_entries(self, entries: Sequence[StreamEntry]) -> None:
+        """Store events in as few updates as possible. Only the first change of an update can remove triples."""
+        group: list[_Change] = []
+        for entry in entries:
+            change = await self._read_change(entry)
+            if change is not None:
+                if change.action is not _Action.ADD:
+                    await self._store_changes(group)
+                    group = []
+                group.append(change)
+            elif self.copy_state is not None and entry.event.command is None:
+                # Initial results that precede the gap must be recorded before it, or they would seem to repair it.
+                await self._store_changes(group)
+                group = []
+                self.copy_state.record_gap()
+        await self._store_changes(group)
 
     async def _read_change(self, entry: StreamEntry) -> _Change | None:
         """Return what an event changes in the graph, or None if its body is not valid RDF."""
@@ -149,12 +178,17 @@ class StoreSink(FeedWrapper):
     def _parse_change(self, entry: StreamEntry) -> _Change | None:
         event = entry.event
         triples = parse_event_triples(event, self._target_graph_iri, self._max_depth)
+        is_from_query = is_graph_change(event) and self._published_stream_ids.isdisjoint(event.aggregator_ids)
+        if self.copy_state is not None:
+            if not is_from_query:
+                raise MalformedRequest('store_mode = "copy" takes only the events of a CONSTRUCT or DESCRIBE query')
+            action = _COPY_ACTIONS_BY_EVENT_TYPE.get(event.event_type or "", _Action.ADD)
+            return _Change(event.event_id, skolemize_by_label(triples, self.name), action)
         if not triples:
             return None
-        if is_graph_change(event) and self._published_stream_ids.isdisjoint(event.aggregator_ids):
-            is_removal = event.event_type == REMOVAL_EVENT_TYPE
-            return _Change(event.event_id, skolemize_by_label(triples, self.name), is_removal)
-        return _Change(event.event_id, skolemize_by_order(triples, self._build_event_key(entry)), is_removal=False)
+        if is_from_query:
+            return _Change(event.event_id, skolemize_by_label(triples, self.name))
+        return _Change(event.event_id, skolemize_by_order(triples, self._build_event_key(entry)))
 
     def _build_event_key(self, entry: StreamEntry) -> str:
         """Return a text that is the same whenever this event is stored, and differs for an event that reuses its ID."""
@@ -166,22 +200,33 @@ class StoreSink(FeedWrapper):
 
     async def _store_changes(self, changes: Sequence[_Change]) -> None:
         """Apply changes in one update. If the store refuses that, apply them singly, and skip the refused ones."""
+        if not changes:
+            return
         try:
             await self._submit_with_retry(self._build_write(changes))
         except BrokerError as error:
             if len(changes) == 1:
                 self._record_skipped_event(changes[0].event_id, error)
+                if self.copy_state is not None:
+                    self.copy_state.record_gap()
             else:
                 for change in changes:
                     await self._store_changes([change])
         else:
             self.stored_event_count += len(changes)
             self._losses.record_success()
+            if self.copy_state is not None:
+                if changes[0].action is _Action.REPLACE:
+                    self.copy_state.record_results(changes[0].event_id)
+                for change in changes:
+                    self.copy_state.record_change(change.event_id)
 
     def _build_write(self, changes: Sequence[_Change]) -> GraphStoreWrite | Update:
         graph = self._target_graph_iri
-        added = "".join([change.triples for change in changes if not change.is_removal])
-        if not changes[0].is_removal:
+        added = "".join([change.triples for change in changes if change.action is not _Action.REMOVE])
+        if changes[0].action is _Action.REPLACE:
+            return GraphStoreWrite(GraphStoreOperation.REPLACE, graph, added, is_internal=True, author=_AUTHOR)
+        if changes[0].action is _Action.ADD:
             return GraphStoreWrite(GraphStoreOperation.MERGE, graph, added, is_internal=True, author=_AUTHOR)
         text = f"DELETE DATA {{ GRAPH <{graph}> {{\n{changes[0].triples}}} }}"
         if added:
@@ -222,15 +267,3 @@ class StoreSink(FeedWrapper):
 
     def _record_skipped_event(self, event_id: str, error: BrokerError) -> None:
         self._losses.record_loss(f"the event {event_id:.60} was not stored: {error.description:.300}")
-
-
-def _split_before_removals(changes: list[_Change]) -> Iterator[list[_Change]]:
-    """Split changes into groups that each make one update. Only the first change of a group can be a removal."""
-    group: list[_Change] = []
-    for change in changes:
-        if change.is_removal and group:
-            yield group
-            group = []
-        group.append(change)
-    if group:
-        yield group

@@ -168,23 +168,31 @@ async def test_removed_derived_stream_no_longer_holds_up_its_input(hub_of):
     assert history_ids(hub.feeds_by_stream_name["events"]) == ["e2"]
 
 
-async def test_stored_changes_of_a_construct_query_also_remove_triples_but_published_events_do_not(hub_of, broker):
+def store_query_results(mode):
     query = "CONSTRUCT { ?room <urn:copy> [ <urn:value> ?t ] } WHERE { ?room <urn:t> ?t }"
-    hub = hub_of(
-        events=StreamConfig(),
-        changes=StreamConfig(kind="subscription", query=query),
-        both=StreamConfig(kind="join", of=("events", "changes"), store_graph="urn:g"),
-    )
-    feeds = hub.feeds_by_stream_name
-    await until(lambda: len(feeds["both"].history))
+    return StreamConfig(kind="subscription", query=query, store_graph="urn:g", store_mode=mode)
+
+
+@pytest.mark.parametrize(("mode", "values"), [("", [1, 20, 21, 22]), ("add", [1, 20, 21, 22]), ("copy", [22])])
+async def test_graph_loses_triples_only_if_it_is_a_copy(hub_of, broker, mode, values):
+    await broker.scheduler.submit(Update("INSERT DATA { GRAPH <urn:g> { <urn:earlier> <urn:value> 1 } }"))
+    hub = hub_of(changes=store_query_results(mode))
+    history = hub.feeds_by_stream_name["changes"].history
+    await until(lambda: len(history))
     for value in (20, 21, 22):
         text = f"DELETE WHERE {{ ?room <urn:t> ?t }} ; INSERT DATA {{ <urn:room> <urn:t> {value} }}"
         await broker.scheduler.submit(Update(text))
-    await feeds["events"].publish([item("e1", b"<urn:other> <urn:value> 1 .")], "us")
-    await feeds["events"].publish([item("e#1-removed", b"<urn:other> <urn:value> 1 .", event_type="removed")], "us")
-    await until(lambda: hub.health()["stored"] == 7)
+    await until(lambda: len(history) == 6 and not hub.health()["store_behind"])
     rows = await broker.whole("SELECT ?t { GRAPH <urn:g> { ?node <urn:value> ?t } }")
-    assert sorted(value.value for (value,) in rows) == ["1", "22"]
+    assert sorted(int(value.value) for (value,) in rows) == values
+    assert not hub.describe_first_failing_stream()
+
+
+@pytest.mark.parametrize(("configured", "added"), [("copy", "add"), ("add", "copy")])
+async def test_stream_that_is_added_at_run_time_cannot_share_a_graph_with_a_copy(hub_of, configured, added):
+    hub = hub_of(configured=store_query_results(configured))
+    with pytest.raises(MalformedRequest, match=r"streams\.added\.store_graph"):
+        hub.add_stream("added", store_query_results(added))
 
 
 async def test_streams_are_added_and_removed_at_run_time(hub_of):

@@ -19,8 +19,10 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import EndpointUnavailable, EngineError, Overloaded, StoreError
 from triplewire.broker.model import UpdateResult
 from triplewire.broker.wire.event_reader import EventReader
+from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.sources.checkpoint import ReaderCheckpoint
+from triplewire.gates.stream.sources.copy_state import CopyState
 from triplewire.gates.stream.sources.store_sink import (
     MAX_EVENTS_BEFORE_FIRST_RDF,
     MAX_UNSTORED_EVENTS,
@@ -50,6 +52,11 @@ class FakeWriter:
 
 def store_sink(writes, **settings):
     return StoreSink(open_memory_stream(**settings), GRAPH, writes, 100)
+
+
+def copying_sink(writes):
+    stream = open_memory_stream(store_graph=GRAPH)
+    return StoreSink(stream, GRAPH, writes, 100, published_stream_ids=["local"], copy_state=CopyState(stream.config))
 
 
 async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
@@ -154,7 +161,7 @@ async def test_publisher_is_refused_while_history_exceeds_byte_limit():
 
 async def test_removal_is_applied_with_the_following_addition_even_while_the_broker_stops():
     broker = SchedulerHarness()
-    feed = store_sink(broker.scheduler)
+    feed = copying_sink(broker.scheduler)
     try:
         broker.scheduler.write_admission.stop()
         await feed.publish(
@@ -171,6 +178,43 @@ async def test_removal_is_applied_with_the_following_addition_even_while_the_bro
         assert [value.value for (value,) in rows] == ["} \\u0041"]
     finally:
         await broker.scheduler.close()
+
+
+FIRST = item("s#0", event_type="first")
+ADDED = item("s#1", event_type="added")
+GAP = create_gap_marker(MissingEvents("*", "", 1, 2), "source")
+
+
+@pytest.mark.parametrize(
+    ("events", "is_exact"),
+    [
+        ([FIRST, ADDED], True),
+        ([GAP, FIRST, ADDED], True),
+        ([], False),
+        ([ADDED], False),
+        ([FIRST, GAP, ADDED], False),
+        ([FIRST, item("other#1", event_type="added")], False),
+        ([FIRST, item("s#1", b"<urn:a> <urn:p>", event_type="added")], False),
+        ([item("s#0", event_type="first", aggregator_ids=("local",))], False),
+    ],
+)
+async def test_copy_is_a_problem_unless_it_has_all_events_of_one_subscription(events, is_exact):
+    feed = copying_sink(FakeWriter())
+    await feed.publish(events, "us")
+    async with run_background_task(feed.run()):
+        await until(lambda: not feed.unstored_event_count)
+    assert bool(feed.copy_state.problem) is not is_exact
+
+
+async def test_copy_is_a_problem_after_the_store_has_refused_a_change():
+    writes = FakeWriter()
+    feed = copying_sink(writes)
+    async with run_background_task(feed.run()):
+        await feed.publish([FIRST], "us")
+        await until(lambda: not feed.copy_state.problem)
+        writes.failures = [EngineError("no")]
+        await feed.publish([ADDED], "us")
+        await until(lambda: feed.copy_state.problem)
 
 
 async def test_events_wait_for_a_failing_store():
