@@ -31,7 +31,7 @@ from triplewire.broker.rights import hash_token
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.security.claims import parse_scopes
 from triplewire.broker.security.passwords import Credentials, PasswordAuthority, PasswordLogin
-from triplewire.broker.security.secrets import FailedAttemptLimiter
+from triplewire.broker.security.secrets import FailedAttemptLimiter, RefusedLogins
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
@@ -95,6 +95,8 @@ class LeaderPasswordChecker:
         self._http = create_leader_client(config.follow, httpx.Timeout(_LEADER_TIMEOUT_S), auth)
         # Strangers must not use up the follower's quotas at the leader, so the follower limits them too.
         self._failed_attempts = FailedAttemptLimiter(config.security.attempts_per_minute)
+        self._refused_logins = RefusedLogins()
+        self._leader_version = ""
         self._check_slots = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
         self._waiting_check_count = 0
         self._accepted_digests_by_name: dict[str, bytes] = {}
@@ -129,6 +131,9 @@ class LeaderPasswordChecker:
         was_accepted = self._accepted_digests_by_name.get(name) == digest
         if not was_accepted:
             self._failed_attempts.check_address_not_blocked(address)
+        version = self._leader_version  # from before the request, which may overlap a change
+        if self._refused_logins.contains(credentials, version):
+            return None
         try:
             login = await self._ask_leader(credentials, address)
         except (TooManyRequests, Unauthorized):
@@ -137,7 +142,8 @@ class LeaderPasswordChecker:
         if login is not None:
             self._accepted_digests_by_name[name] = digest
             return login
-        self._failed_attempts.record_failure(address)
+        if self._refused_logins.add(credentials, version):
+            self._failed_attempts.record_failure(address)
         if was_accepted:
             self._accepted_digests_by_name.pop(name, None)
         return None
@@ -164,11 +170,10 @@ class LeaderPasswordChecker:
         """Call `on_change` whenever earlier checks may be outdated, until the task is canceled."""
         await self._first_check_requested.wait()
         backoff = Backoff(max_s=_MAX_RETRY_DELAY_S)
-        version = ""
         while True:
             try:
                 response = await self._http.get(
-                    self._url, params={"version": version}, timeout=_MAX_WAIT_S + _LEADER_TIMEOUT_S
+                    self._url, params={"version": self._leader_version}, timeout=_MAX_WAIT_S + _LEADER_TIMEOUT_S
                 )
                 if response.is_client_error:  # the leader is up, and would not report a revocation
                     on_change()
@@ -178,9 +183,9 @@ class LeaderPasswordChecker:
                 self._is_watching.set()
                 await asyncio.sleep(backoff.next_delay_s())
                 continue
-            if new_version != version and self._is_watching.is_set():
+            if new_version != self._leader_version and self._is_watching.is_set():
                 on_change()
-            version = new_version
+            self._leader_version = new_version
             self._is_watching.set()
             backoff.reset()
 

@@ -12,7 +12,7 @@ import math
 import secrets
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from hashlib import sha256
 from threading import Lock
 
@@ -31,6 +31,7 @@ _MAX_ARGON2_MEMORY_KIB = 4 * 1024 * 1024
 _MAX_HASH_ROUNDS = 1000
 FAILED_ATTEMPT_WINDOW_S = 60.0
 _MAX_TRACKED_ADDRESSES = 10_000
+_MAX_REFUSED_LOGINS = 10_000
 
 
 def check_hash_cost(memory_kib: int, rounds: int) -> None:
@@ -103,6 +104,35 @@ class SecretHasher:
         return hmac.new(
             self._cache_digest_hmac_key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256
         ).digest()
+
+
+class RefusedLogins:
+    """The most recent wrong logins, as keyed digests. Event loop only.
+
+    A program with an outdated secret repeats one login, which is no further guess and must not block its address.
+    Each login has a `version`, which is any text that changes when that login may have become right.
+    """
+
+    def __init__(self) -> None:
+        self._key = secrets.token_bytes(32)
+        self._digests: OrderedDict[bytes, None] = OrderedDict()
+
+    def contains(self, credentials: Sequence[tuple[str, str]], version: str) -> bool:
+        """Return whether the login is known to be wrong."""
+        return self._compute_digest(credentials, version) in self._digests
+
+    def add(self, credentials: Sequence[tuple[str, str]], version: str) -> bool:
+        """Remember that the login is wrong, and return whether it is new."""
+        digest = self._compute_digest(credentials, version)
+        if digest in self._digests:
+            return False
+        self._digests[digest] = None
+        if len(self._digests) > _MAX_REFUSED_LOGINS:
+            self._digests.popitem(last=False)
+        return True
+
+    def _compute_digest(self, credentials: Sequence[tuple[str, str]], version: str) -> bytes:
+        return hmac.digest(self._key, ascii([version, *credentials]).encode(), sha256)
 
 
 class FailedAttemptLimiter:

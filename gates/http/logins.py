@@ -109,14 +109,18 @@ class HttpLogins:
         header = request.header("authorization")
         if not isinstance(error, Unauthorized) or not (header is None or is_basic_auth(header)):
             return error
-        challenge = BEARER_CHALLENGE
-        admits_password = self._passwords is not None and Caller.WITH_PASSWORD in admitted
-        if admits_password and not is_from_browser(request.parsed_head.headers):
-            challenge = BASIC_CHALLENGE
-            # Jena sends no password if Bearer is offered too, in whichever order and on however many lines.
-            if not (request.header("user-agent") or "").startswith(_JENA_USER_AGENTS):
-                challenge += f", {BEARER_CHALLENGE}"
+        challenge = self._choose_challenge(request, admitted)
         return Unauthorized(error.description, code=error.code, www_authenticate_challenge=challenge)
+
+    def _choose_challenge(self, request: HttpRequest, admitted: Caller) -> str:
+        if self._passwords is None or Caller.WITH_PASSWORD not in admitted:
+            return BEARER_CHALLENGE
+        if is_from_browser(request.parsed_head.headers):
+            return BEARER_CHALLENGE
+        # Jena acts on only one challenge, in whichever order and on however many lines it gets two.
+        if (request.header("user-agent") or "").startswith(_JENA_USER_AGENTS):
+            return BASIC_CHALLENGE if self._passwords.challenges_java_clients else BEARER_CHALLENGE
+        return f"{BASIC_CHALLENGE}, {BEARER_CHALLENGE}"
 
     async def _authenticate_password(
         self, passwords: PasswordAuthority, header: str, request: HttpRequest, admitted: Caller

@@ -17,7 +17,7 @@ from triplewire.broker.security.invitations import Invitation
 from triplewire.broker.security.keys import SigningKeys
 from triplewire.broker.security.passwords import Credentials, PasswordLogin
 from triplewire.broker.security.registration import RegistrationPolicy
-from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.secrets import FailedAttemptLimiter, RefusedLogins, SecretHasher
 from triplewire.broker.security.tokens import TokenGranter, TokenGrantResult, TokenIssuer
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 
@@ -155,6 +155,7 @@ class AuthorizationServer:
         self.components = components
         self.owner_key = SecretHasher.generate_secret()
         self.find_page_url: Callable[[], str] = lambda: ""
+        self._refused_logins = RefusedLogins()
         self._secret_hashing_pool = BoundedThreadPool(
             "secrets", _SECRET_HASHING_THREAD_COUNT, _MAX_QUEUED_SECRET_HASHES
         )
@@ -231,7 +232,8 @@ class AuthorizationServer:
         `candidates` are the possible decodings of the credentials, as pairs of client_id and secret.
 
         A client that recently presented the right secret is accepted even if its address has too many failed
-        attempts. Otherwise an attacker could lock out all clients behind the same proxy.
+        attempts. Otherwise an attacker could lock out all clients behind the same proxy. Wrong credentials count as
+        one attempt, however often they are repeated.
 
         Raises:
             TooManyRequests: The address has too many failed attempts, or too many clients are logging in.
@@ -243,7 +245,7 @@ class AuthorizationServer:
             components.failed_attempt_limiter.check_address_not_blocked(address)
             if components.registration_policy.is_test_client_secret(secret):
                 return AuthenticatedClient(client_id, "")
-            self._record_failed_login(client, address)
+            self._record_failed_login(client, candidates, address)
             return None
         if login := self._recall_login(client, secret):
             return login
@@ -254,9 +256,11 @@ class AuthorizationServer:
             components.failed_attempt_limiter.check_address_not_blocked(address)
             # An invited person has no secret, and takes as long to refuse as an unknown client.
             secret_hash = None if client is None or Invitation.parse(client.secret_hash) else client.secret_hash
-            is_correct = await slot.run(components.secret_hasher.matches, secret_hash, secret)
+            # A repeat escapes the limit on attempts, so it must not cost a hash.
+            is_repeat = self._refused_logins.contains(candidates, _get_secret_version(client))
+            is_correct = not is_repeat and await slot.run(components.secret_hasher.matches, secret_hash, secret)
             if secret_hash is None or not is_correct:
-                self._record_failed_login(client, address)
+                self._record_failed_login(client, candidates, address)
                 return None
         components.secret_hasher.cache_successful_verification(client_id, secret_hash, secret)
         return AuthenticatedClient(client_id, secret_hash)
@@ -294,9 +298,10 @@ class AuthorizationServer:
                 return client, client_id, secret
         return None, *candidates[0]
 
-    def _record_failed_login(self, client: RegisteredClient | None, address: str) -> None:
-        """Count and log a failed login."""
-        self.components.failed_attempt_limiter.record_failure(address)
+    def _record_failed_login(self, client: RegisteredClient | None, credentials: Credentials, address: str) -> None:
+        """Log a failed login, and count it unless it repeats an earlier one."""
+        if self._refused_logins.add(credentials, _get_secret_version(client)):
+            self.components.failed_attempt_limiter.record_failure(address)
         # The ID of an unknown client is not logged, because it could be a secret sent in the wrong field.
         name = "an unknown client" if client is None else repr(client.client_id)
         log.info("wrong secret from %s for %s", address, name, extra=FAILED_REQUEST_LOG_EXTRA)
@@ -351,3 +356,7 @@ class AuthorizationServer:
         self.components.secret_hasher.evict_cached_verification(client_id)
         log.info("client %r is revoked", client_id)
         self.components.on_revocation()
+
+
+def _get_secret_version(client: RegisteredClient | None) -> str:
+    return "" if client is None else client.secret_hash

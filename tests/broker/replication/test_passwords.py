@@ -92,8 +92,9 @@ def test_update_with_a_password_is_forwarded_with_the_rights_and_the_name_of_its
 def test_wrong_secrets_at_a_follower_block_only_their_address_at_both_brokers(brokers):
     leader, follower = brokers
     sensor = register(leader, "sensor")
+    assert {ask(follower, ("sensor", "guess 0")) for _ in range(10)} == {401}  # which counts once
     assert ask(follower, sensor) == 200
-    assert [ask(follower, ("sensor", "guess")) for _ in range(6)] == [401] * 5 + [429]
+    assert [ask(follower, ("sensor", f"guess {number}")) for number in range(6)] == [401] * 5 + [429]
     assert ask(leader, ("sensor", "guess")) == 429
     assert ask(follower, ("sensor", "guess"), "192.0.2.2") == 401
     follower.process.send_signal(signal.SIGHUP)  # empties the cache

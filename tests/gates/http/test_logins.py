@@ -128,6 +128,16 @@ def test_challenge_also_offers_bearer_except_to_jena(secured, user_agent, offers
     assert ("Bearer" in challenge) is offers_bearer
 
 
+def test_setting_gives_only_java_clients_the_bearer_challenge_alone(tmp_path):
+    with SecuredBroker(tmp_path, "security.java_challenge=bearer") as secured:
+        for user_agent in ("ApacheJena/5.6.0", "Java-http-client/21", "curl/8.14"):
+            headers = {"User-Agent": user_agent}
+            challenge = secured.http.post("/update", headers=headers).headers["www-authenticate"]
+            assert "Bearer" in challenge
+            assert ("Basic" in challenge) is user_agent.startswith("curl")
+            assert select(secured, headers=headers, auth=password(secured)) == []
+
+
 def test_password_and_token_identify_the_same_client(secured):
     options = {"data": {"update": INSERT}, "params": {"idempotency-key": "shared"}}
     secured.http.post("/update", auth=password(secured), **options).raise_for_status()

@@ -32,21 +32,38 @@ async def test_unknown_client_and_wrong_secret_both_cost_one_argon2_verification
         assert [hashed.split("$")[1:4] for hashed in verified_hashes] == [["argon2id", "v=19", "m=64,t=1,p=1"]]
 
 
-async def test_correct_secret_is_cached_but_a_wrong_one_is_verified_each_time(office, verified_hashes):
+async def test_each_secret_is_verified_once(office, verified_hashes):
     secret = await office.register("sensor")
     for _ in range(3):
         assert (await office.token("sensor", secret)).status_code == 201
     assert len(verified_hashes) == 1
     for _ in range(2):
         assert is_error(await office.token("sensor", f"{secret}x"), 400, "unauthorized_client")
-    assert len(verified_hashes) == 3
+    assert len(verified_hashes) == 2
+
+
+@pytest.mark.parametrize("name", ["sensor", "nobody", "SEPATest"])
+async def test_repeated_wrong_secret_counts_once(offices, name):
+    office = offices(attempts_per_minute=2, test_identity=True)
+    secret = await office.register("sensor")
+    responses = await asyncio.gather(*(office.token(name, "outdated") for _ in range(10)))
+    assert {response.status_code for response in responses} == {400}
+    assert (await office.token("sensor", secret)).status_code == 201
+    assert [(await office.token(name, guess)).status_code for guess in ("second", "third")] == [400, 429]
+
+
+async def test_refused_secret_is_accepted_once_it_is_the_secret_of_its_client(office, monkeypatch):
+    monkeypatch.setattr(office.parts.secret_hasher, "generate_secret", lambda: "early")
+    assert (await office.token("sensor", "early")).status_code == 400
+    await office.register("sensor")
+    assert (await office.token("sensor", "early")).status_code == 201
 
 
 async def test_address_with_too_many_failures_gets_429_without_affecting_others(offices):
     office = offices(attempts_per_minute=5)
     secret = await office.register("sensor")
-    for _ in range(5):
-        assert is_error(await office.token("sensor", "wrong"), 400, "unauthorized_client")
+    for number in range(5):
+        assert is_error(await office.token("sensor", f"guess {number}"), 400, "unauthorized_client")
     for response in (
         await office.token("sensor", "wrong"),
         await office.token("sensor", secret),
@@ -87,8 +104,8 @@ async def test_recently_authenticated_client_is_not_locked_out_by_failures_from_
     office = offices(attempts_per_minute=3)
     secret = await office.register("sensor")
     assert (await office.token("sensor", secret)).status_code == 201
-    for _ in range(3):
-        await office.token("sensor", "wrong")
+    for number in range(3):
+        await office.token("sensor", f"guess {number}")
     assert is_error(await office.token("sensor", "wrong"), 429, "too_many_requests")
     assert (await office.token("sensor", secret)).status_code == 201
 
@@ -105,8 +122,8 @@ async def test_failed_registrations_count_against_the_attempt_limit(offices):
 
 async def test_failed_logins_of_the_test_identity_count_against_the_attempt_limit(offices):
     office = offices(attempts_per_minute=3, test_identity=True)
-    for _ in range(3):
-        await office.token("SEPATest", "wrong")
+    for number in range(3):
+        await office.token("SEPATest", f"guess {number}")
     assert is_error(await office.token("SEPATest", "wrong"), 429, "too_many_requests")
 
 
