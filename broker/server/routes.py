@@ -216,7 +216,7 @@ def _create_pages(broker: Broker, warning: str) -> LazyApplication:
     pages = LazyApplication(partial(_create_web_application, broker, warning))
 
     def discard_if_outdated(changes: SectionChanges) -> None:
-        if "validation" in (*changes.added, *changes.removed):  # the page says whether the broker validates
+        if changes.affect("validation", "alarms"):  # the page has a view for each
             pages.discard()
 
     broker.applier.add_listener(discard_if_outdated)
@@ -240,6 +240,7 @@ def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
         warning=warning,
         session_path=broker.access_control.session_path,
         validates=bool(broker.config.validation.shapes),
+        has_alarms=any(alarm.is_enabled for alarm in broker.config.alarms.values()),
         map_config=broker.config.map,
         has_own_streams=any(
             stream.kind != "none" and stream != Config().streams.get(name)
