@@ -1,6 +1,7 @@
 // A tile of a dashboard: a title, and the live results of one query or the chart of a history.
 
 import { setCuttableText } from "../charts/text.js";
+import { REPEAT_INTERVAL_S } from "../results/repeated_query.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
@@ -24,12 +25,14 @@ export class Tile {
     });
     this.rowCount = el("span", { class: "row-count" });
     if (view === "table") this.content.results.addEventListener("rows", () => this.showRowCount());
+    this.interval = el("span", { class: "repeat-interval" });
     this.shrinkButton = iconButton("X", "Back to all tiles", () => this.setEnlarged(false), { hidden: true });
     this.header = el(
       "div",
       { class: "tile-header" },
       setCuttableText(el("h3", { title }), title),
       this.rowCount,
+      this.interval,
       menuButton("Ellipsis", `Actions for ${title}`, getMenuItems),
       this.shrinkButton,
     );
@@ -81,7 +84,7 @@ export class Tile {
   }
 
   showState() {
-    const { state, error, isEmpty, hasData, display } = this.content;
+    const { state, error, isEmpty, hasData, display, results } = this.content;
     const isLoading = state === "interrupted" && !hasData;
     const status = STATUS_TEXTS[isLoading ? "running" : state] ?? (isEmpty && !error ? "No keys match." : "");
     this.element.dataset.state = state;
@@ -89,6 +92,7 @@ export class Tile {
     this.status.hidden = !status;
     display.element.hidden = Boolean(error || isEmpty) || state === "waiting";
     this.rowCount.hidden = Boolean(error || status);
+    setText(this.interval, results.isRepeated ? `every ${REPEAT_INTERVAL_S} s` : "");
     setText(this.error, error);
     setText(this.status, status);
   }

@@ -1,4 +1,4 @@
-// Autocompletion for the SPARQL editor: variables, classes, properties, resources, prefixes and keywords.
+// Autocompletion for the SPARQL editor: variables, classes, properties, resources, histories, prefixes and keywords.
 // Accepting a term also inserts the declaration of its prefix, unless the broker has that prefix.
 
 import { selectRows } from "../api/broker.js";
@@ -16,6 +16,7 @@ import {
 import { findVariables, tokenize } from "../rdf/tokenizer.js";
 import { limitText } from "../ui/format.js";
 import { getClassProperties, getResourceProperties, getVocabulary } from "./dataset_vocabulary.js";
+import { fetchHistoryNames, fetchHistoryProperties, isHistoryIri } from "./history_vocabulary.js";
 import { FUNCTIONS, KEYWORDS } from "./keywords.js";
 import { describePosition } from "./pattern_position.js";
 
@@ -63,12 +64,9 @@ export async function completeSparql(context) {
   }
   if (context.state.sliceDoc(word.from - 1, word.from) === "@") return null;
   const prefixes = usablePrefixes(text);
-  const { expectedKind, subjectIri, classIris } = describePosition(text, word, prefixes);
-  const [vocabulary, ownProperties] = await Promise.all([
-    getVocabulary(),
-    expectedKind === "property" ? listOwnProperties(subjectIri, classIris) : [],
-  ]);
-  const termOptions = findTermOptions(addOwnProperties(vocabulary, ownProperties), word.text, expectedKind, prefixes);
+  const position = describePosition(text, word, prefixes);
+  const { expectedKind } = position;
+  const termOptions = findTermOptions(await fetchTerms(position), word.text, expectedKind, prefixes);
   if (/[:<]/.test(word.text)) return { from: word.from, options: termOptions, filter: false };
   const syntaxOptions = [
     ...[...prefixes].map(([name, iri]) => ({ label: `${name}:`, detail: iri })),
@@ -118,6 +116,17 @@ async function searchUntilEdit(context, sparql) {
   await new Promise(resolve => setTimeout(resolve, SEARCH_DELAY_MS));
   const signal = AbortSignal.any([controller.signal, AbortSignal.timeout(SEARCH_TIMEOUT_MS)]);
   return selectRows(sparql, signal).catch(() => []);
+}
+
+/** Fetch the terms to choose from at a position, as a map from IRI to term. */
+async function fetchTerms({ expectedKind, serviceIri, subjectIri, classIris }) {
+  if (expectedKind === "service") return fetchHistoryNames();
+  if (expectedKind === "property" && isHistoryIri(serviceIri)) return fetchHistoryProperties(serviceIri);
+  const [vocabulary, ownProperties] = await Promise.all([
+    getVocabulary(),
+    expectedKind === "property" ? listOwnProperties(subjectIri, classIris) : [],
+  ]);
+  return addOwnProperties(vocabulary, ownProperties);
 }
 
 /** Return the IRIs of the properties that a subject has, or that the instances of its classes have. */

@@ -18,18 +18,21 @@ const PLACES_AFTER_SEPARATOR = { ".": "subject", ";": "verb", ",": "object" };
 /**
  * Describe the position of a word, given as { from, to }, in a text that can use a map of prefixes.
  *
- * @returns `expectedKind`, which is "class", "property", "resource" or null. For the subject of the word's triple, also
- *   its `subjectIri` or null, and the `classIris` that the text gives it anywhere.
+ * @returns `expectedKind`, which is "class", "property", "resource", "service" or null. For the subject of the word's
+ *   triple, also its `subjectIri` or null, and the `classIris` that the text gives it anywhere. In a SERVICE clause,
+ *   also the `serviceIri`.
  */
 export function describePosition(text, word, prefixes) {
   const scanner = new PatternScanner(prefixes);
   for (const token of tokenize(text.slice(0, word.from))) scanner.read(token);
   const { expectedKind } = scanner;
   const { subject = "" } = scanner.frame;
+  const serviceIri = scanner.frames.findLast(frame => frame.serviceIri)?.serviceIri;
   scanner.read({ kind: "variable", text: "?" }); // stands for the word
   for (const token of tokenize(text.slice(word.to))) scanner.read(token);
   return {
     expectedKind,
+    serviceIri,
     subjectIri: isValidIri(subject) ? subject : null,
     classIris: scanner.types.filter(type => type.subject === subject).map(({ iri }) => iri),
   };
@@ -50,7 +53,8 @@ class PatternScanner {
   }
 
   get expectedKind() {
-    const { expects, verb } = this.frame;
+    const { expects, verb, keyword, serviceIri } = this.frame;
+    if (keyword === "SERVICE" && !serviceIri) return "service";
     if (expects === "verb") return "property";
     if (expects === "object" && verb === RDF_TYPE) return "class";
     if (expects === "expression") return this.previousText === "=" ? "resource" : null;
@@ -79,6 +83,7 @@ class PatternScanner {
 
   readTerm(term) {
     const { frame } = this;
+    if (frame.keyword === "SERVICE") frame.serviceIri = term;
     if (frame.expects === "subject") frame.subject = term;
     if (frame.expects === "verb") frame.verb = term;
     if (frame.expects === "object" && frame.verb === RDF_TYPE && isValidIri(term))
@@ -89,7 +94,7 @@ class PatternScanner {
   readKeyword(keyword) {
     const { frame } = this;
     if (/^[@-]$/.test(this.previousText)) return; // part of a language tag
-    frame.keyword = keyword;
+    if (keyword !== "SILENT") frame.keyword = keyword;
     if (keyword === "SELECT") frame.expects = "clauses";
     else if (!CONSTANT_PLACES.has(frame.expects)) frame.expects = "arguments";
   }
@@ -113,7 +118,7 @@ class PatternScanner {
     if (this.frames.length === 1) return;
     const { subject = "" } = this.frames.pop();
     const { frame } = this;
-    if (bracket === "}") frame.keyword = null;
+    if (bracket === "}") frame.keyword = frame.serviceIri = null;
     if (CONSTANT_PLACES.has(frame.expects)) return;
     if (bracket === "}" || frame.expects === "arguments") frame.expects = "subject";
     else this.readTerm(bracket === "]" ? subject : "");

@@ -102,6 +102,8 @@ const VOCABULARIES = {
     "path targetClass property datatype minCount maxCount",
   ],
   time: ["http://www.w3.org/2006/time#", "Instant Interval", "hasBeginning hasEnd inXSDDateTimeStamp"],
+  tw: ["urn:triplewire:", "", ""],
+  h: ["urn:triplewire:history:", "", ""],
   ex: ["http://example.org/", "", ""],
 };
 

@@ -2,14 +2,18 @@
 //
 // The current results stay until new ones arrive. So a subscription starts as `pendingSubscription`, and replaces
 // `subscription` only when its initial results arrive. A query with a syntax error ends nothing.
+//
+// If the broker refuses a subscription because the query reads a history, a repeated query takes its place.
 
 import { sendQuery } from "../api/broker.js";
 import { client, describeInterruption } from "../api/client.js";
 import { session } from "../api/session.js";
+import { tokenize, upperText } from "../rdf/tokenizer.js";
 import { parseTriples } from "../rdf/triples.js";
 import { FrameBatcher } from "../ui/batching.js";
 import { formatNumber } from "../ui/format.js";
 import { sortByAllColumns } from "./column_sort.js";
+import { repeatQuery } from "./repeated_query.js";
 import { RowBag } from "./row_bag.js";
 
 const MAX_ROWS = 500_000; // browsers limit the height of an element to little more than this many rows
@@ -57,6 +61,11 @@ export class QueryResults extends EventTarget {
 
   get isLive() {
     return Boolean(this.subscription || this.pendingSubscription);
+  }
+
+  /** Whether the rows are kept live by repeating the query. */
+  get isRepeated() {
+    return Boolean(this.subscription?.isRepeated);
   }
 
   /** Whether the rows are those of a live query with ORDER BY. */
@@ -137,10 +146,16 @@ export class QueryResults extends EventTarget {
       if (subscription === this.pendingSubscription) this.activate(subscription, change);
       else this.batcher.push({ change, receivedAt: Date.now(), isCatchUp: this.warning !== "" });
     };
+    const onStatus = (status, error) => this.handleStatus(subscription, status, error);
+    const failed = error => this.handleEnd(subscription, error.description, error.status);
+    const repeat = () => {
+      subscription.isRepeated = true;
+      subscription.close = repeatQuery(signal => fetchRows(sparql, graphs, signal), handleChange, { onStatus, failed });
+    };
     subscription.close = client.subscribe(sparql, handleChange, {
       parameters: graphs,
-      onStatus: (status, error) => this.handleStatus(subscription, status, error),
-      failed: error => this.handleEnd(subscription, error.description, error.status),
+      onStatus,
+      failed: error => (error.code === "history_not_live" ? repeat() : failed(error)),
     });
   }
 
@@ -243,6 +258,12 @@ export class QueryResults extends EventTarget {
   emit(type, detail = null) {
     this.dispatchEvent(new CustomEvent(type, { detail }));
   }
+}
+
+/** Run a query, and return { variables, rows, ordered }, as the initial results of a subscription have them. */
+async function fetchRows(sparql, graphs, signal) {
+  const results = await readRows(await sendQuery(sparql, graphs, signal));
+  return { ...results, ordered: tokenize(sparql).map(upperText).includes("ORDER") };
 }
 
 /** Convert the response to any form of query into the variables and rows that a subscription to it would have. */

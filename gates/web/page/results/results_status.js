@@ -5,11 +5,13 @@ import { isAnonymous } from "../api/session.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { REPEAT_INTERVAL_S } from "./repeated_query.js";
 
 // state: [text, style]
 const BADGES = {
   running: ["Running…", ""],
   live: ["Live", "success"],
+  repeated: [`Every ${REPEAT_INTERVAL_S} s`, "success"],
   behind: ["Behind", "warning"],
   interrupted: ["Reconnecting", "warning"],
   stopped: ["Stopped", ""],
@@ -20,7 +22,9 @@ const BADGES = {
 export function createStateBadge(results) {
   const badge = el("output", { "aria-live": "polite", hidden: true });
   results.addEventListener("state", () => {
-    const state = results.state === "live" && results.isBehind ? "behind" : results.state;
+    let { state } = results;
+    if (state === "live" && results.isBehind) state = "behind";
+    if (state === "live" && results.isRepeated) state = "repeated";
     const [text, style] = BADGES[state] ?? [`${formatNumber(Math.round(results.durationMs))} ms`, ""];
     badge.hidden = false;
     badge.className = `query-status badge ${style}`;
@@ -56,7 +60,7 @@ export function createEvaluationBadge(results) {
   results.addEventListener("reset", async () => {
     const { sparql, isLive } = results;
     badge.hidden = true;
-    if (!isLive || isAnonymous()) return;
+    if (!isLive || results.isRepeated || isAnonymous()) return;
     const explanation = await explainQuery(sparql).catch(() => null); // the subscription reports errors itself
     if (!explanation || results.sparql !== sparql || !results.isLive) return;
     const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
