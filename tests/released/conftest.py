@@ -1,0 +1,15 @@
+"""The fixture that unpacks a release's stored folder."""
+
+from __future__ import annotations
+
+import pytest
+
+from .user import enter_home
+
+
+@pytest.fixture
+def stored(request, tmp_path):
+    """The `StoredFolder` that `with_stored` selects, unpacked into the current directory."""
+    request.param.unpack(tmp_path)
+    with enter_home(tmp_path):
+        yield request.param

@@ -1,0 +1,28 @@
+"""Programs that were written for a release print what they printed then."""
+
+from __future__ import annotations
+
+import pytest
+from support import requirements
+
+from .programs import locate_output, run_program
+from .releases import RELEASES
+from .user import enter_home
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(300)]
+
+PROGRAMS = [
+    pytest.param(release, program, id=f"{release}-{program.name}")
+    for release in RELEASES
+    for program in release.list_programs()
+]
+
+
+@pytest.mark.parametrize(("release", "program"), PROGRAMS)
+def test_released_program_prints_the_recorded_output(release, program, tmp_path):
+    if program.suffix == ".sh":
+        for name in {"curl", "node"}.intersection(program.read_text(encoding="utf-8").split()):
+            requirements.program(name)
+    with enter_home(tmp_path):
+        output = run_program(release, program)
+    assert output == locate_output(program).read_text(encoding="utf-8")

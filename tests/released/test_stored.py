@@ -1,0 +1,285 @@
+"""The folders that releases left behind open, have the recorded contents, and accept further changes.
+
+`writers.py` shows what each folder holds. The commands are spelled as in the first release that had the scenario.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from support.running_relay import RunningRelay
+from support.running_tracker import RunningTracker
+from support.waiting import wait_until
+from support.webhooks import WebhookServer
+
+from triplewire.clients import connect
+
+from . import relocation
+from .client import Client
+from .releases import with_stored
+from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
+from .writers import FIRST_READING, KEYED_UPDATE, SEPA_ARGUMENTS, UUID_KEY
+
+NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
+
+
+def insert_new_quad(client):
+    """Add `NEW_LINES` to the dataset, and return the update's sequence number."""
+    response = client.update("INSERT DATA { GRAPH <urn:later> { <urn:later> <urn:is> 'there' } }")
+    return int(response.headers["Triplewire-Sequence"])
+
+
+def check_and_extend_dataset(stored, broker):
+    client = Client(broker.http)
+    stored.check("last sequence", client.read_last_sequence())
+    stored.check("dataset", client.read_dataset())
+    stored.check("next sequence", insert_new_quad(client))
+
+
+def check_extended_dataset(stored, client, new_lines=NEW_LINES):
+    lines = client.read_dataset()
+    assert not set(new_lines) - set(lines)
+    stored.check("dataset", [line for line in lines if line not in new_lines])
+
+
+def dump_journal():
+    """Return a line for each record, with its sequence number and its sorted changes."""
+    records = re.split(r"(?m)^# ", run("journal", "dump", "data").stdout)[1:]
+    return [" | ".join([record.split()[0], *sorted(record.splitlines()[1:])]) for record in records]
+
+
+@with_stored("memory")
+def test_default_engine_keeps_its_dataset_streams_and_journal(stored):
+    with serve("--config", "broker.toml") as broker:
+        for stream in ("events", "readings"):
+            stored.check(f"stream {stream}", Client(broker.streams).read_events(stream))
+        consumer = run("consume", f"{broker.streams}/events", "--state", "events.seen", "--count", "5")
+        stored.check("consumed events", consumer.stdout.splitlines())
+        check_and_extend_dataset(stored, broker)
+
+    with serve("--config", "broker.toml") as broker:
+        check_extended_dataset(stored, Client(broker.http))
+        stored.check("stream events", Client(broker.streams).read_events("events"))
+
+    run("journal", "restore", "data", "past.nq", "--at", "1500")
+    stored.check("dataset at record 1500", sorted(Path("past.nq").read_text(encoding="utf-8").splitlines()))
+    stored.check("journal records", dump_journal()[:-1])
+
+
+@with_stored("disk")
+def test_directory_of_the_disk_engine_opens_with_both_engines(stored):
+    with serve("--config", "broker.toml") as broker:
+        check_and_extend_dataset(stored, broker)
+    with serve("--config", "broker.toml", "--set", "store.engine=memory") as broker:
+        check_extended_dataset(stored, Client(broker.http))
+
+
+@with_stored("torn")
+def test_journal_with_a_torn_last_record_is_recovered(stored):
+    run("journal", "verify", "data")
+    with serve("--data", "data") as broker:
+        check_and_extend_dataset(stored, broker)
+    with serve("--data", "data") as broker:
+        check_extended_dataset(stored, Client(broker.http))
+
+
+@with_stored("secure")
+def test_tokens_secrets_and_permissions_stay_valid(stored):
+    url = relocation.choose_secure_ports()
+    relocation.redirect_file(CREDENTIALS_FILE, url)
+    operator = Client(url, read_credentials("operator")["access_token"])
+    display = Client(url, read_credentials("display")["access_token"])
+    revoked = Client(url, read_credentials("gone")["access_token"])
+
+    with serve_on_configured_ports("--config", "broker.toml"):
+        stored.check("dataset", operator.read_dataset())
+        stored.check("dataset of display", display.read_dataset())
+        display.update("CLEAR ALL", status=403)
+        revoked.get("/query", params={"query": "ASK {}"}, status=401)
+
+        clients = operator.get("/oauth/clients").json()["clients"]
+        fields = ("client_id", "identity", "registered_at", "revoked_at")
+        stored.check("clients", sorted(json.dumps({name: client[name] for name in fields}) for client in clients))
+        assert [key["kty"] for key in Client(url).get("/oauth/keys").json()["keys"]] == ["EC"]
+        response = Client(url).request_token(read_credentials("sensor"))
+        assert set(response) >= {"access_token", "expires_in", "scope", "token", "token_type"}
+        insert_new_quad(operator)
+
+    with serve_on_configured_ports("--config", "broker.toml"):
+        # This broker's default graph is the union of all graphs.
+        check_extended_dataset(stored, operator, [*NEW_LINES, '<urn:later> <urn:is> "there" .'])
+        query = "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"
+        result = run("query", "--url", url, "--identity", "operator", "--insecure", "--format", "csv", query)
+        stored.check("count", result.stdout.split())
+
+
+@with_stored("sepa", slow_versions=("0.5.0",))  # its load has 66,000 quads
+def test_sepa_files_work_and_an_interrupted_load_resumes(stored):
+    url = relocation.choose_sepa_ports()
+    relocation.redirect_interrupted_load(url)
+    # A busy machine exceeds the stored time limits of five seconds.
+    relocation.replace_in_file("engine.jpar", r'("(queryTimeout|timeout)"): \d+', r"\1: 90000")
+    assert run("jsap", "check", "rooms.jsap").stdout == "rooms.jsap: no problems\n"
+
+    with serve_on_configured_ports(*SEPA_ARGUMENTS):
+        client = Client(f"{url}/sparql")
+        client.update("INSERT DATA { <http://example.org/kitchen> <http://example.org/now> 21.5 }")
+        binding = "room=http://example.org/kitchen"
+        result = run("subscribe", "--jsap", "rooms.jsap", "--id", "TEMPERATURE", "--bind", binding, "--count", "0")
+        assert result.stdout == '#\t?t\n+\t"21.5"^^<http://www.w3.org/2001/XMLSchema#decimal>\n'
+
+        result = run("history", "parts", "parts", "--url", f"{url}/sparql/")
+        stored.check("loaded quads", re.findall(r"[\d,]+ quads", result.stdout + result.stderr))
+        stored.check("dataset", client.read_dataset())
+
+
+@with_stored("overlay")
+def test_tracker_keeps_its_key_and_relay_keeps_its_events(stored):
+    key_file = Path("tracker/tracker-key.pem")
+    key = key_file.read_bytes()
+    with (
+        stopping(RunningTracker.start("--data", "tracker", "--set", "tracker.collect_s=0")) as tracker,
+        stopping(RunningRelay.start("--config", "relay.toml", "--tracker", tracker.http)) as relay,
+    ):
+        stored.check("stream news", Client(relay.streams).read_events("news"))
+        assert not [line for line in relay.log.splitlines() if " WARNING " in line and "news" in line]
+    assert key_file.read_bytes() == key
+
+
+@pytest.fixture
+def webhook():
+    server = WebhookServer().start()
+    yield server
+    server.stop()
+
+
+def accumulate_temperatures(webhook):
+    """Return the values that remain after all notifications that the webhook has received."""
+    values = Counter()
+    for request in list(webhook.came):
+        notification = json.loads(request.body)["notification"]
+        for member, change in (("addedResults", 1), ("removedResults", -1)):
+            for row in notification[member].get("results", {}).get("bindings", []):
+                values[row["t"]["value"]] += change
+    return sorted(values.elements())
+
+
+@with_stored("waiting")
+def test_waiting_notifications_and_updates_are_delivered_once(stored, webhook):
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{webhook.port}")
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        client.update(KEYED_UPDATE, idempotency_key="stored:1")
+        assert len(client.select("SELECT * { ?s <urn:keyed> ?o }")) == 1
+
+        relocation.redirect_outbox("readings.outbox", broker.http)
+        with connect(broker.http, outbox="readings.outbox") as app:
+            app.update("INSERT DATA { <urn:oven> <urn:t> 99 }")
+        stored.check("dataset", client.read_dataset())
+
+        wait_until(lambda: "99" in accumulate_temperatures(webhook))
+        assert accumulate_temperatures(webhook) == ["31", "33", "41", "42", "43", "99"]
+        # This value was deleted again, so only the stored notifications have it.
+        assert any(b'"32"' in request.body for request in webhook.came)
+
+
+@with_stored("building")
+def test_inferred_triples_stay_inferred_and_triggers_do_not_repeat(stored):
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        assert client.update(KEYED_UPDATE, idempotency_key=UUID_KEY).headers["Idempotent-Replayed"] == "true"
+
+        # A repeated alarm would come no later than the marker's alarm.
+        marker = "<urn:marker> a <urn:Sensor> ; <urn:t> 40"
+        client.update(f"INSERT DATA {{ {marker} }}")
+        wait_until(lambda: client.select("SELECT * { ?alarm <urn:alarmOf> <urn:marker> }"))
+        client.update(f"DELETE DATA {{ {marker} }} ; DELETE WHERE {{ ?alarm <urn:alarmOf> <urn:marker> }}")
+        stored.check("dataset", client.read_dataset())
+
+        client.update("""DELETE DATA {
+            <urn:t1> a <urn:Thermometer> . <urn:t2> a <urn:Thermometer> . <urn:floor> <urn:partOf> <urn:house>
+        }""")
+        stored.check("dataset after deletion", client.read_dataset())
+
+
+@with_stored("team")
+def test_histories_violations_dashboards_and_invitations_remain(stored):
+    with serve("--config", "broker.toml") as broker:
+        relocation.redirect_file(CREDENTIALS_FILE, broker.http)
+        client = log_in(broker.http, "writer")
+        stored.check("dataset", [line for line in client.read_dataset() if "<urn:triplewire:report" not in line])
+        query = "SELECT ?node { GRAPH <urn:triplewire:report> { ?r <http://www.w3.org/ns/shacl#focusNode> ?node } }"
+        assert client.select(query) == [{"node": {"type": "uri", "value": "urn:north"}}]
+
+        stored.check("readings", client.read_points("readings", ["key_tank", "key_kind", "time", "value"]))
+        columns = ["key_kind", "time", "count", "min", "max"]
+        stored.check("daily aggregates", client.read_points("readings", columns, every="P1D", timezone="Europe/Rome"))
+        stored.check("levels", client.read_points("levels", ["key", "time", "value"]))
+        client.update("DELETE WHERE { <urn:south> <urn:level> ?old } ; INSERT DATA { <urn:south> <urn:level> 5 }")
+        stored.check("levels", client.read_points("levels", ["key", "time", "value"])[:-1])
+
+        lines = run("invitations", "--data", "data", "--url", broker.http).stdout.splitlines()[1:]
+        invitations = sorted((*line.split()[:2], "revoked" in line) for line in lines)
+        assert invitations == [("desk", "editor", False), ("old", "viewer", True), ("wall", "viewer", False)]
+
+
+@pytest.mark.parametrize("directory", ["data", "backup"])
+@with_stored("repaired")
+def test_edited_history_remains_and_set_aside_messages_can_be_retried(stored, directory):
+    # The messages were set aside because they have `kwh` instead of `total`.
+    relocation.replace_in_file("broker.toml", 'total = "total"', 'total = "kwh"')
+    if directory == "backup":
+        run("journal", "verify", "backup")
+    with serve("--config", "broker.toml", "--data", directory) as broker:
+        client = Client(broker.http)
+        stored.check(f"{directory}: points", client.read_csv_points("energy"))
+        response = client.post(
+            "/inputs/meters", content=FIRST_READING, headers={"Idempotency-Key": "first"}, status=200
+        )
+        assert response.json()["replayed"] is True
+
+        run("connectors", "retry", "meters", "--url", broker.http)
+        stored.check(f"{directory}: dataset", client.read_dataset())
+        months = client.read_csv_points("energy", every="P1M", timezone="Europe/Rome", aggregates="count,sum,last")
+        stored.check(f"{directory}: monthly aggregates", months)
+
+
+@pytest.mark.parametrize("directory", ["data", "restored"])
+@with_stored("accounted")
+def test_set_aside_elements_can_be_retried_and_a_backfill_undone(stored, directory):
+    if directory == "restored":
+        run("verify", "backup")
+        run("restore", "backup", "--data", "restored")
+    with serve("--config", "broker.toml", "--data", directory) as broker:
+        client = Client(broker.http)
+        stored.check(f"{directory}: points", client.read_csv_points("level"))
+
+        client.update('INSERT DATA { <urn:tank3> <urn:serial> "C" }')
+        run("connectors", "retry", "tanks", "--url", broker.http, status=1)  # the level "dry" is still invalid
+        stored.check(f"{directory}: dataset after retry", client.read_dataset())
+
+        (backfill,) = client.get("/history/level/edits").json()["edits"]
+        run("points", "level", "--url", broker.http, "--undo", str(backfill["edit"]))
+        stored.check(f"{directory}: points after undo", client.read_csv_points("level"))
+
+
+@with_stored("authored")
+def test_records_keep_their_authors_and_waiting_calls_are_delivered(stored):
+    with serve("--config", "broker.toml") as broker:
+        relocation.redirect_file(CREDENTIALS_FILE, broker.http)
+        relocation.redirect_outbox("calls.outbox", broker.http)
+        as_owner = ["--data", "data", "--url", broker.http]
+        anonymous = Client(broker.http)
+        stored.check("dataset", anonymous.read_dataset())
+        for author, sequences in (("north", ["1", "4"]), ("south", ["2", "3"])):
+            records = run("journal", "search", "--client", author, *as_owner).stdout
+            assert re.findall(r"(?m)^# (\d+) ", records) == sequences
+
+        with connect(broker.http, identity="north", outbox="calls.outbox") as app:
+            assert app.run("leave", desk="urn:desk1").removed == 1
+        run("undo", "2", "--yes", *as_owner)
+        stored.check("dataset after undo", anonymous.read_dataset())

@@ -1,0 +1,50 @@
+"""Everything that a release offered to programs is still there: commands, Python names, settings and protocols."""
+
+from __future__ import annotations
+
+import pytest
+
+from .compatibility import list_breaking_changes
+from .package_surface import describe_object, describe_package
+from .releases import RELEASES
+from .server_surface import describe_broker, describe_secure_broker, describe_tracker
+from .user import enter_home
+
+
+@pytest.fixture(scope="module")
+def common_surface(tmp_path_factory):
+    """The sections of today's surface that do not depend on a release's settings."""
+    with enter_home(tmp_path_factory.mktemp("surface")):
+        return describe_package() | describe_tracker() | describe_secure_broker()
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_released_surface_has_no_breaking_changes(release, common_surface, tmp_path):
+    old = release.read_surface()
+    with enter_home(tmp_path):
+        new = common_surface | describe_broker(old["settings"], common_surface["http"])
+    changes = list_breaking_changes(old, new)
+    assert not changes, "\n".join(changes)
+
+
+@pytest.mark.parametrize("section", ["commands", "python", "settings", "http", "health", "metrics"])
+def test_return_to_the_first_release_would_be_a_breaking_change(section):
+    later_entries = RELEASES[-1].read_surface()[section]
+    assert list_breaking_changes({section: later_entries}, RELEASES[0].read_surface())
+
+
+@pytest.mark.parametrize(
+    ("function", "is_breaking"),
+    [
+        pytest.param(lambda a, b=1, c=2: (a, b, c), False, id="optional argument"),
+        pytest.param(lambda a, b=1, *, c: (a, b, c), True, id="required argument"),
+        pytest.param(lambda a, c=1: (a, c), True, id="name"),
+        pytest.param(lambda a, b=2: (a, b), True, id="default"),
+        pytest.param(lambda a, c=2, b=1: (a, b, c), True, id="order"),
+        pytest.param(lambda a, /, b=1: (a, b), True, id="kind"),
+    ],
+)
+def test_signature_may_only_gain_optional_arguments(function, is_breaking):
+    old = {"python": {"f": describe_object(lambda a, b=1: (a, b))}}
+    new = {"python": {"f": describe_object(function)}}
+    assert bool(list_breaking_changes(old, new)) == is_breaking

@@ -1,0 +1,356 @@
+"""The scenarios in which a new release writes its stored folders.
+
+Each function runs in a folder that has the files of `settings/SCENARIO`, and uses Triplewire as a user would. Those
+settings make tokens and idempotency keys last for decades, so that the folder can be tested on any later day.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import random
+import subprocess
+import sys
+import tomllib
+from contextlib import contextmanager
+from importlib.resources import files
+from pathlib import Path
+
+from support import preloaded
+from support.running import RunningBroker, free_port
+from support.running_relay import RunningRelay
+from support.running_tracker import RunningTracker
+from support.waiting import wait_until
+
+from . import relocation
+from .client import Client
+from .package_surface import flatten_settings, read_default_settings
+from .user import TRIPLEWIRE, format_settings, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
+
+KEYED_UPDATE = "INSERT DATA { [] <urn:keyed> 'once' }"
+UUID_KEY = "3f2b8c1e-5d47-4a90-b6e3-7c1d9a0f2e58"
+FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
+SEPA_ARGUMENTS = ["--engine-jpar=engine.jpar", "--endpoint-jpar=endpoint.jpar", "--data=data", "--stream-port=0"]
+
+# Replaces the temporary folder in files that have absolute paths.
+_NEUTRAL_FOLDER = Path("/srv/example")
+_PREFIXES = """
+PREFIX ex: <http://example.org/>
+PREFIX rdf: <http://www.w3.org/1999/02/22-rdf-syntax-ns#>
+PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
+PREFIX tw: <urn:triplewire:>
+PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>
+"""
+_UNUSUAL_TERMS = r"""
+ex:odd ex:value "", "\u0001\n\t\"\\ 😀", "x"@en-GB, "x"@de, "x", 01, 1.50, 1e3, -0.0, true, "NaN"^^xsd:double,
+    "INF"^^xsd:float, "2020-02-30"^^xsd:date, "2020-02-29T24:00:00+14:00"^^xsd:dateTime, "P1Y"^^xsd:duration,
+    123456789012345678901234567890, "<a>&amp;</a>"^^rdf:XMLLiteral, "a"^^ex:type, "\u202Eright" .
+ex:odd ex:says <<( ex:odd ex:value 1 )>> .
+<urn:é:ü> ex:value "x"@ar--rtl .
+"""
+
+
+def write_memory():
+    """Write segments, snapshots, the replay buffers of two streams, and a consumer's checkpoint."""
+    with serve("--config", "broker.toml") as broker:
+        _send_updates(Client(broker.http), seed=1, count=2400)
+        _publish_events(broker.streams, "events", 12)
+        run("consume", f"{broker.streams}/events?past-events-limit=12", "--state", "events.seen", "--count", "4")
+        wait_until(lambda: any(path.name.isdigit() for path in Path().glob("data/snapshots/*")))
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        _send_updates(client, seed=2, count=700)
+        _publish_events(broker.streams, "readings", 15)
+        wait_until(lambda: client.select(_PREFIXES + "SELECT * { GRAPH ex:readings { ?s ex:value 14 } }"))
+        dataset = client.read_dataset()
+    with serve("--config", "broker.toml") as broker:
+        assert Client(broker.http).read_dataset() == dataset
+
+
+def write_disk():
+    """Write the files of the disk engine."""
+    with serve("--config", "broker.toml") as broker:
+        _send_updates(Client(broker.http), seed=3, count=1200)
+
+
+def write_torn():
+    """Write a journal whose last record is incomplete, as after a power loss."""
+    with _serve_and_kill("--data", "data") as client:
+        _send_updates(client, seed=4, count=500)
+        client.update(f"INSERT DATA {{ <urn:last> <urn:text> '{'x' * 3000}' }}")
+    segment = max(Path("data/journal").glob("*.twj"))
+    os.truncate(segment, segment.stat().st_size - 1000)
+
+
+def write_secure():
+    """Write certificates, keys, clients and credentials, and a file that sets every setting."""
+    run("keys", "init", "tls")
+    settings = {}
+    for name, default in read_default_settings().items():
+        if not name.startswith(("streams.", "sparql.prefixes")):
+            settings[name] = _vary_number(name, default)
+    path = Path("broker.toml")
+    settings |= flatten_settings(tomllib.loads(path.read_text(encoding="utf-8")))
+    path.write_text(format_settings(settings), encoding="utf-8")
+
+    url = relocation.choose_secure_ports()
+    with serve_on_configured_ports("--config", "broker.toml"):
+        for identity in ("operator", "sensor", "display", "gone"):
+            run("login", "--url", url, "--ca", "tls/ca.pem", "--identity", identity)
+        client = Client(url, read_credentials("operator")["access_token"])
+        _send_updates(client, seed=5, count=60)
+        client.update(_PREFIXES + "INSERT DATA { GRAPH ex:public { ex:door ex:is 'open' } }")
+        client.request("DELETE", f"/oauth/clients/{read_credentials('gone')['client_id']}")
+
+
+def write_sepa():
+    """Write the part files of an import, and interrupt their load into a broker that has SEPA's settings."""
+    examples = files("triplewire.conf") / "historic"
+    rows = (examples / "seattle-weather.csv").read_bytes().splitlines(keepends=True)
+    Path("weather.csv").write_bytes(b"".join(rows[:200]))
+    run("import", "weather.csv", "--mapping", str(examples / "seattle-weather.toml"), "--out", "parts")
+    relocation.replace_in_file("parts/manifest.json", r'[^"]*weather\.csv', f"{_NEUTRAL_FOLDER}/weather.csv")
+
+    def has_progress():
+        return any(json.loads(path.read_bytes())["lines"] for path in Path("parts").glob(".loading-*.json"))
+
+    url = relocation.choose_sepa_ports()
+    load = [*TRIPLEWIRE, "import", "parts", "parts", "--url", f"{url}/sparql/", "--chunk-min=2", "--chunk-max=2"]
+    with serve_on_configured_ports(*SEPA_ARGUMENTS), preloaded.Popen(load) as process:
+        wait_until(has_progress)
+        assert process.poll() is None, "the load ended before it could be interrupted"
+        process.kill()
+
+
+def write_overlay():
+    """Write a tracker's key and registry, and a relay's replay buffer."""
+    with serve("--memory") as registry:
+        Client(registry.http).update(f"""{_PREFIXES} INSERT DATA {{ GRAPH tw:registry {{
+            ex:news a tw:Stream ; <http://purl.org/dc/terms/identifier> "news" ; tw:mayPublish "*" ; tw:degree 3
+        }} }}""")
+        settings = ["--set", f"tracker.registry={registry.http}", "--set", "tracker.collect_s=0"]
+        with (
+            stopping(RunningTracker.start("--data", "tracker", *settings)) as tracker,
+            stopping(RunningRelay.start("--config", "relay.toml", "--tracker", tracker.http)) as relay,
+        ):
+            wait_until(Path("tracker/registry.nt").exists)
+            _publish_events(relay.streams, "news", 10)
+            wait_until(lambda: "news-9" in "".join(Client(relay.streams).read_events("news")))
+
+
+def write_waiting():
+    """Write notifications for an unreachable webhook, an idempotency key, and a client's unsent updates."""
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{free_port()}")
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        for temperature in (20, 31, 32, 33):
+            client.update(f"INSERT DATA {{ <urn:oven> <urn:t> {temperature} }}")
+        client.update("DELETE DATA { <urn:oven> <urn:t> 32 }")
+        client.update(KEYED_UPDATE, idempotency_key="stored:1")
+        wait_until(lambda: client.get("/health").json()["outputs"]["waiting"] >= 4)
+    calls = [f"app.send('INSERT DATA {{ <urn:stove> <urn:t> ?t }}', t={value})" for value in (41, 42, 43)]
+    _crash_client(broker.http, calls, outbox="readings.outbox")
+
+
+def write_building():
+    """Write inferred triples, a trigger's result, what retention has left, and a UUID as an idempotency key."""
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        client.update(f"""{_PREFIXES} INSERT DATA {{
+            <urn:Thermometer> rdfs:subClassOf <urn:Sensor> .
+            <urn:room> <urn:partOf> <urn:floor> .
+            <urn:floor> <urn:partOf> <urn:house> .
+            <urn:t1> a <urn:Thermometer> ; <urn:in> <urn:room> ; <urn:t> 35 .
+            <urn:t2> a <urn:Thermometer>, <urn:Sensor> ; <urn:t> 20 .
+            <urn:recent> <urn:at> "2026-12-01T00:00:00Z"^^xsd:dateTime .
+            <urn:ancient> <urn:at> "1901-01-01T00:00:00Z"^^xsd:dateTime
+        }}""")
+        client.update(KEYED_UPDATE, idempotency_key=UUID_KEY)
+        wait_until(lambda: client.select("SELECT * { ?alarm <urn:alarmOf> <urn:t1> }"))
+        wait_until(lambda: not client.select("SELECT * { <urn:ancient> ?p ?o }"))
+
+
+def write_team():
+    """Write histories, a validation report, inferences in a named graph, a dashboard and invitations."""
+    with serve("--config", "broker.toml") as broker:
+        as_owner = ["--data", "data", "--url", broker.http]
+        run("register", "--identity", "writer", *as_owner)
+        client = log_in(broker.http, "writer")
+        dashboard = json.dumps(Path("dashboard.json").read_text(encoding="utf-8"))
+        client.update(f"""{_PREFIXES} INSERT DATA {{
+            <urn:Cistern> rdfs:subClassOf <urn:Tank> . <urn:north> a <urn:Cistern> . <urn:south> a <urn:Tank> .
+            GRAPH <urn:site:east> {{ <urn:east> a <urn:Cistern> }}
+            GRAPH tw:dashboards {{ tw:dashboard:tanks tw:title "Tanks" ; tw:revision "1" ; tw:definition {dashboard} }}
+        }}""")
+        for level in ("1", "2.50", "3e0", "true", "'low'@en", "<urn:unknown>", "12345678901234567890", "4"):
+            client.update(
+                f"DELETE WHERE {{ ?tank <urn:level> ?old }} ; INSERT DATA {{ <urn:south> <urn:level> {level} }}"
+            )
+        for day, hour, kind in itertools.product(range(1, 29), (0, 7, 23), ("depth", "flow")):
+            client.update(f"""{_PREFIXES} INSERT DATA {{
+                [] <urn:of> <urn:north> ; <urn:kind> "{kind}" ; <urn:is> {day}.{hour} ;
+                   <urn:at> "2026-03-{day:02}T{hour:02}:00:00.25+01:00"^^xsd:dateTime
+            }}""")
+        client.update("DELETE WHERE { ?reading <urn:of> ?tank ; ?p ?o }")
+
+        for arguments in (["wall"], ["desk", "--editor"]):
+            link = run("invite", *arguments, *as_owner).stdout
+            client.post("/oauth/session/start", data={"invitation": link.partition("invitation=")[2].split()[0]})
+        run("invite", "old", *as_owner)
+        run("uninvite", "old", *as_owner)
+
+
+def write_repaired():
+    """Write an edited history and set-aside messages, in a killed broker's directory and in a backup."""
+    with _serve_and_kill("--config", "broker.toml", "--data", "data") as client:
+        points = []
+        for meter, month, day in itertools.product(('"east"', '"wset"'), (2, 3, 4), range(1, 29)):
+            points.append((meter, f"2026-{month:02}-{day:02}T12:00:00Z", f"{month}{day:02}.5"))
+        _backfill(client, "energy", points)
+        run("points", "energy", "--url", client.url, "--key", "wset", "--rename-to", "west", "--yes")
+        run("points", "energy", "--url", client.url, "--key", "east", "--delete", "--above", "420", "--yes")
+
+        client.post("/inputs/meters", content=FIRST_READING, headers={"Idempotency-Key": "first"})
+        for day in (2, 3):
+            message = {"meter": "east", "at": f"2026-05-0{day}T00:00:00Z", "kwh": 900 + day}
+            client.post("/inputs/meters", json=message, status=400)
+        run("journal", "backup", "--complete", "--config", "broker.toml", "data", "backup")
+        client.post("/inputs/meters", json={"meter": "west", "at": "2026-05-04T00:00:00Z", "total": 500})
+
+
+def write_accounted():
+    """Write late readings, set-aside elements and a backfill, in a killed broker's directory and in a backup."""
+
+    def post_levels(*levels):
+        readings = []
+        for serial, day, level in levels:
+            readings.append({"serial": serial, "at": f"2026-06-{day:02}T00:00:00Z", "level": level})
+        client.post("/inputs/tanks", json={"readings": readings})
+
+    with _serve_and_kill("--config", "broker.toml", "--data", "data") as client:
+        client.update('INSERT DATA { <urn:tank1> <urn:serial> "A" . <urn:tank2> <urn:serial> "B" }')
+        post_levels(("A", 10, 1.5), ("A", 12, 2.5), ("A", 11, 2), ("B", 10, 7), ("C", 10, 9), ("B", 11, "dry"))
+        _backfill(client, "level", [("<urn:tank1>", f"2026-06-{day:02}T00:00:00Z", f"0.{day}") for day in (1, 2, 10)])
+        run("backup", "backup", "--config", "broker.toml", "--data", "data")
+        post_levels(("B", 5, 6), ("B", 13, 8))
+
+
+def write_authored():
+    """Write records with authors, an undone record, and a client's unsent calls of a named update."""
+    with serve("--config", "broker.toml") as broker:
+        for identity in ("north", "south"):
+            run("register", "--url", broker.http, "--identity", identity, "--data", "data")
+        for desk, identity in enumerate(("north", "south", "south", "north"), start=1):
+            run("update", "--url", broker.http, "--identity", identity, "--run=book", f"--bind=desk=urn:desk{desk}")
+        run("undo", "3", "--url", broker.http, "--yes", "--data", "data")
+    calls = [f"app.run('book', desk='urn:desk{desk}', wait=False)" for desk in (8, 9)]
+    _crash_client(broker.http, calls, identity="north", outbox="calls.outbox")
+
+
+def write_archive():
+    """Write a journal and its Parquet archive."""
+    with serve("--data", "data") as broker:
+        _send_updates(Client(broker.http), seed=1, count=1000)
+    run("archive", "write", "--data", "data", "--out", "archive", "--once", "--master", "local[1]")
+    relocation.move_archive(_NEUTRAL_FOLDER)
+
+
+WRITERS = {
+    "memory": write_memory,
+    "disk": write_disk,
+    "torn": write_torn,
+    "secure": write_secure,
+    "sepa": write_sepa,
+    "overlay": write_overlay,
+    "waiting": write_waiting,
+    "building": write_building,
+    "team": write_team,
+    "repaired": write_repaired,
+    "accounted": write_accounted,
+    "authored": write_authored,
+    "archive": write_archive,
+}
+
+
+@contextmanager
+def _serve_and_kill(*arguments):
+    broker = RunningBroker.start(*arguments, memory=False)
+    try:
+        yield Client(broker.http)
+    finally:
+        broker.kill()
+
+
+def _crash_client(url, calls, **options):
+    """Run a program that makes `calls` on the connection `app`, and exits without closing that connection."""
+    program = f"""
+import os
+from triplewire.clients import connect
+
+with connect({url!r}, **{options!r}) as app:
+    {"; ".join(calls)}
+    os._exit(0)
+"""
+    subprocess.run([sys.executable, "-P", "-c", program], check=True, timeout=90)
+
+
+def _send_updates(client, *, seed, count):
+    """Send unusual terms, an empty graph and a cycle of blank nodes, and then `count` updates of many kinds."""
+    updates = [
+        f"INSERT DATA {{ {_UNUSUAL_TERMS} ex:odd ex:value '{'long ' * 2000}' }}",
+        "CREATE SILENT GRAPH ex:empty",
+        "INSERT DATA { _:a ex:next [ ex:next [ ex:next _:a ; ex:name 'c' ] ] . GRAPH ex:ages { _:a ex:age 30 } }",
+    ]
+    generator = random.Random(seed)
+    updates += [_build_update(number, generator) for number in range(count)]
+    for update in updates:
+        client.update(_PREFIXES + update)
+
+
+def _build_update(number, generator):
+    room = f"ex:room{generator.randrange(40)}"
+    value = generator.randrange(1000) / 10
+    if number % 25 == 7:
+        return f"INSERT DATA {{ GRAPH ex:notes {{ [] ex:about {room} ; ex:by [ ex:name 'n{number}' ] }} }}"
+    if number % 25 == 11:
+        return f"DELETE WHERE {{ GRAPH ex:g1 {{ {room} ?p ?o }} }}"
+    if number % 25 == 17:
+        return f"INSERT {{ [] ex:of ?room ; ex:at {number} }} WHERE {{ ?room ex:now ?t FILTER(?t > 95) }}"
+    if number % 600 == 599:
+        return f"DROP SILENT GRAPH ex:g1 ; COPY SILENT ex:g2 TO ex:copy{number}"
+    if number % 3:
+        old = f"{room} ex:now ?old"
+        return f"DELETE {{ {old} }} INSERT {{ {room} ex:now {value} }} WHERE {{ OPTIONAL {{ {old} }} }}"
+    return f"INSERT DATA {{ GRAPH ex:g{number % 5} {{ {room} ex:had {value} ; ex:at {number} }} }}"
+
+
+def _publish_events(url, stream, count):
+    for number in range(count):
+        event = {
+            "Event-Id": f"{stream}-{number}",
+            "Source-Id": f"s{number % 3}",
+            "Syntax": "text/turtle",
+            "Event-Type": "reading",
+            "X-Color": "blue",
+            "Body": f"PREFIX ex: <http://example.org/> ex:s{number % 3} ex:value {number} ; ex:seen [ ex:by 'é' ] .",
+        }
+        Client(url).post(f"/{stream}/publish", json=event)
+
+
+def _backfill(client, history, points):
+    table = "?key\t?time\t?value\n"
+    for key, time, value in points:
+        table += f'{key}\t"{time}"^^<http://www.w3.org/2001/XMLSchema#dateTime>\t{value}\n'
+    client.post(f"/history/{history}", content=table, headers={"Content-Type": "text/tab-separated-values"})
+
+
+def _vary_number(name, default):
+    """Return a harmless other value for a numeric setting, and the default for any other setting."""
+    if not default or name.endswith((".workers", ".sample")):
+        return default
+    if type(default) is float:
+        return default * 1.25
+    if type(default) is int:
+        return default + 1
+    return default
