@@ -1,6 +1,6 @@
-"""Triggers and retention: the updates that a broker makes by itself.
+"""Triggers, alarms and retention: the updates that a broker makes by itself.
 
-Start reading at automation.py. A broker that uses neither feature does not import this package.
+Start reading at automation.py. A broker that uses none of these features does not import this package.
 
 A trigger takes this path:
 
@@ -12,6 +12,8 @@ A trigger takes this path:
    selects runs that cannot affect each other.
 4. `Core.execute_write` writes those runs as one update, whose notifications remove and add solutions as in step 2.
    Steps 3 and 4 repeat until no solution is pending or the request's time is used up. The rest runs on clock ticks.
+
+An alarm rule expands to triggers and a retention policy (`alarms/`).
 
 For retention, `time_scan.py` finds the times that expire soon, and `parts.py` the nodes that expire with a subject.
 The core calls `append_guard.py` before each write of a client.

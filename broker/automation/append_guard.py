@@ -47,7 +47,7 @@ class AppendGuard:
                 # A change of the default graph can have consequences in a graph of which the client knows nothing.
                 subject_text = node[0] if rights.may_append(name) or rights.may_read(name) else "a subject"
                 raise Forbidden(
-                    f"this client may only append, and retention.{self._policy.name} would delete the triples that "
+                    f"this client may only append, and {self._policy.section} would delete the triples that "
                     f"{subject_text} already has; send a new subject and its time in one request"
                 )
             if load_rights is not None and not parts.has_quads(subject := (quad.subject, graph)):

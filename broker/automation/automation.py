@@ -44,6 +44,8 @@ from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 from triplewire.broker.telemetry.tracing import Trace
 
+from .alarms.rule import AlarmRule
+from .alarms.rule_set import AlarmRuleSet
 from .append_guard import AppendGuard
 from .expiry_rule import ExpiryRule
 from .loops import NO_CHAIN, TriggerChain
@@ -60,7 +62,7 @@ _DERIVING_COMPONENTS = {DerivedKind.INFERRED: "inference", DerivedKind.REPORT: "
 
 
 class Automation:
-    """A `RequestExecutor` that adds triggers, retention and SPARQL constraints to a core.
+    """A `RequestExecutor` that adds triggers, alarms, retention and SPARQL constraints to a core.
 
     It also checks the derived graphs when the broker takes over as the writer. It has no work until `reconfigure`.
     """
@@ -71,6 +73,8 @@ class Automation:
         self._core = core
         self._store = store
         self._runner = TriggerRunner(core, store, self._record_trigger_write, self._take_constraint_messages)
+        self._triggers: dict[str, Trigger] = {}  # without those of the alarm rules
+        self._alarms = AlarmRuleSet(store, self._runner, self.clock)
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
         self._policies: list[RetentionPolicy] = []
@@ -197,19 +201,24 @@ class Automation:
     def reconfigure(
         self,
         config: Config,
-        trigger_updates: Mapping[str, TriggerUpdate],
-        expiry_rules: Mapping[str, ExpiryRule],
         unchanged_sections: Container[str],
         outcome: CoreRequestOutcome,
+        *,
+        trigger_updates: Mapping[str, TriggerUpdate],
+        alarm_rules: Mapping[str, AlarmRule],
+        expiry_rules: Mapping[str, ExpiryRule],
+        held_alarm_names: Container[str] = (),
     ) -> CoreRequestOutcome:
-        """Continue with other triggers and policies, and subscribe the new triggers before the next request.
+        """Continue with other triggers, rules and policies, and subscribe the new triggers before the next request.
 
         Args:
             config: The new settings.
-            trigger_updates: The update of each enabled trigger in those settings.
-            expiry_rules: The rule of each policy that is to run.
             unchanged_sections: The sections that continue undisturbed, such as `triggers.alarm`.
             outcome: The outcome of the write that has adapted the derived graphs to the same settings.
+            trigger_updates: The update of each enabled trigger, by name.
+            alarm_rules: The enabled alarm rules, by name.
+            expiry_rules: The rule of each policy that is to run, by the full name of its section.
+            held_alarm_names: The removed alarm rules whose alarms must stay open.
 
         Returns:
             That outcome, without the triggers' messages, and followed by the notifications of their updates.
@@ -218,17 +227,18 @@ class Automation:
         self._replace_constraints()
         self._replace_triggers(config, trigger_updates, unchanged_sections)
         self._replace_policies(expiry_rules, unchanged_sections)
+        self._alarms.replace_rules(alarm_rules, held_alarm_names, unchanged_sections, self._policies)
+        # The alarms come last, so that they see what the triggers have made of an update.
+        self._runner.replace_triggers([*self._triggers.values(), *self._alarms.list_triggers()])
         self._chains_of_expired_times = {
-            name: chain
-            for name, chain in self._chains_of_expired_times.items()
-            if f"retention.{name}" in unchanged_sections
+            section: chain for section, chain in self._chains_of_expired_times.items() if section in unchanged_sections
         }
         if self._stale_kinds:  # the new settings may have other kinds, and may correct the failure
             self.mark_derived_graphs_stale()
         if self._term is not self._announced_term:
             self._switch_term()
         if self._term is not None and not self._list_stale_kinds():
-            self._runner.retry_due_work(self.clock())
+            self._retry_due_work(self.clock())
             self._runner.run_triggers(includes_backlog=True)
             self._run_constraints(may_subscribe=True)
         self._schedule_next_work()
@@ -242,37 +252,41 @@ class Automation:
     def _replace_triggers(
         self, config: Config, updates: Mapping[str, TriggerUpdate], unchanged_sections: Container[str]
     ) -> None:
-        kept_names = {name for name in updates if f"triggers.{name}" in unchanged_sections}
-        for trigger in self._runner.triggers.values():
-            if trigger.name not in updates:
-                self._trigger_totals.remove(trigger.name)
-        self._runner.replace_triggers(updates, config.triggers, kept_names)
-        for trigger in self._runner.triggers.values():
-            if trigger.name not in kept_names:
-                self._trigger_totals.add(trigger.name, partial(_read_state, trigger, self.clock))
+        for name in self._triggers.keys() - updates.keys():
+            self._trigger_totals.remove(name)
+        triggers = {}  # a new dictionary, because the event loop reads it
+        for name, update in updates.items():
+            if (section := f"triggers.{name}") in unchanged_sections:
+                triggers[name] = self._triggers[name]
+            else:
+                triggers[name] = Trigger(section, update, config.triggers[name].max_depth)
+                self._trigger_totals.add(name, partial(_read_state, triggers[name], self.clock))
+        self._triggers = triggers
 
     def _replace_policies(self, rules: Mapping[str, ExpiryRule], unchanged_sections: Container[str]) -> None:
         guards = {}
         for policy, guard in self._guards.items():
-            if policy.name in rules and f"retention.{policy.name}" in unchanged_sections:
+            if policy.section in rules and policy.section in unchanged_sections:
                 guards[policy] = guard
             else:
                 policy.detach()
-                self._retention_totals.remove(policy.name)
-        policies = {policy.name: policy for policy in guards}
-        for name, rule in rules.items():
-            if name not in policies:
-                policy = policies[name] = RetentionPolicy(name, rule, self._store, self._core.clock_hold)
+                self._retention_totals.remove(policy.section.removeprefix("retention."))
+        policies = {policy.section: policy for policy in guards}
+        for section, rule in rules.items():
+            if section not in policies:
+                policy = policies[section] = RetentionPolicy(rule, self._store, self._core.clock_hold)
                 guards[policy] = AppendGuard(policy)
-                self._retention_totals.add(name, partial(_read_state, policy, self._deletion_clock.read_ns))
+                if section.startswith("retention."):  # an alarm rule reports on its own policy
+                    self._retention_totals.add(section.removeprefix("retention."), policy.health)
         self._guards = guards
-        self._policies = [policies[name] for name in rules]
+        self._policies = [policies[section] for section in rules]
 
     # --- scheduled work -----------------------------------------------------------------------------------------
 
     def _switch_term(self) -> None:
         self._term = self._announced_term
         self._runner.reset()
+        self._alarms.reset()
         if self._constraints is not None:
             self._constraints.reset()
         for policy in self._policies:
@@ -281,6 +295,7 @@ class Automation:
 
     def _schedule_next_work(self) -> None:
         times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
+        times.append(self._alarms.next_work_at_ns)
         for policy in self._policies:
             due_at_ns = find_earliest((policy.next_work_at_ns, policy.next_scan_work_at_ns))
             times.append(None if due_at_ns is None else self._deletion_clock.convert_deadline_ns(due_at_ns))
@@ -294,12 +309,16 @@ class Automation:
         now_ns = self.clock()
         if self._list_stale_kinds() and self._recompute_retry.retry_at_ns <= now_ns:
             self._recompute_derived_graphs()
-        self._runner.retry_due_work(now_ns)
+        self._retry_due_work(now_ns)
         now_ns = self._deletion_clock.read_ns()
         for policy in self._policies:
             policy.advance_scan(now_ns)
             if is_due(policy.next_work_at_ns, now_ns):
                 self._expire_batch(policy)
+
+    def _retry_due_work(self, now_ns: int) -> None:
+        self._alarms.adapt_stored_alarms(now_ns)
+        self._runner.retry_due_work(now_ns)
 
     def _list_stale_kinds(self) -> list[DerivedKind]:
         if self._stale_kinds is None:
@@ -330,38 +349,41 @@ class Automation:
 
     def _expire_batch(self, policy: RetentionPolicy) -> None:
         def delete(quads: set[Quad]) -> None:
-            chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
-            write = partial(self._store.write_quads, quads, (), is_refusable=False, author=f"retention.{policy.name}")
+            chain = self._chains_of_expired_times.get(policy.section, NO_CHAIN)
+            write = partial(self._store.write_quads, quads, (), is_refusable=False, author=policy.section)
             self._runner.write(write, chain)
 
         now_ns = self._deletion_clock.read_ns()
         expire = partial(policy.expire_batch, now_ns, delete)
-        if error := call_core_catching_errors(f"the retention policy {policy.name}", expire):
+        if error := call_core_catching_errors(f"the deletion by {policy.section}", expire):
             policy.record_failure(error, now_ns)
         elif not is_due(policy.next_work_at_ns, now_ns):
-            self._chains_of_expired_times.pop(policy.name, None)
+            self._chains_of_expired_times.pop(policy.section, None)
 
     def _record_trigger_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
         if self._constraints is not None:
             self._chain_of_results |= chain
         for policy in self._policies:
             if any(map(policy.is_expired_time, delta.inserted)):
-                earlier = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
-                self._chains_of_expired_times[policy.name] = earlier | chain.add_expiry(policy.name)
+                earlier = self._chains_of_expired_times.get(policy.section, NO_CHAIN)
+                self._chains_of_expired_times[policy.section] = earlier | chain.add_expiry(policy.section)
 
     # --- status, for any thread ---------------------------------------------------------------------------------
 
     def status(self) -> Status:
-        """Report on the triggers, policies and SPARQL constraints that there are. Only a writer has problems."""
+        """Report on the triggers, alarms, policies and SPARQL constraints. Only a writer has problems."""
         report = {}
         if (triggers := self._trigger_totals.report())["of"]:
             report["triggers"] = triggers
+        if (alarms := self._alarms.report())["of"]:
+            report["alarms"] = alarms
         if (policies := self._retention_totals.report())["of"]:
             report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
         if self._announced_term is None:
             return Status(report)
         problems = dict.fromkeys(_DERIVING_COMPONENTS.values(), "")
         problems |= {component: describe_troubles(section) for component, section in report.items()}
+        problems["alarms"] = "; ".join(filter(None, [self._alarms.describe_problem(), problems.get("alarms")]))
         if (constraints := self._constraints) is not None:
             report["validation"] = constraints.health()
             problems["validation"] = constraints.describe_problem()
@@ -376,13 +398,13 @@ class Automation:
         """
         return [
             {
-                "name": trigger.name,
+                "name": name,
                 "update": trigger.update.text,
                 "runs": trigger.run_log.describe() if rights.readable_graphs is None else None,
             }
-            for trigger in self._runner.triggers.values()
+            for name, trigger in self._triggers.items()
         ]
 
 
-def _read_state(section: Trigger | RetentionPolicy, clock: Callable[[], int]) -> dict[str, Any]:
-    return section.health(clock())
+def _read_state(trigger: Trigger, clock: Callable[[], int]) -> dict[str, Any]:
+    return trigger.health(clock())

@@ -32,14 +32,22 @@ def is_spared_by_default(graph: GraphName) -> bool:
 class ExpiryRule:
     """The parsed settings at `path`, such as `retention.old`. An empty set of `graphs` stands for all graphs.
 
+    Attributes:
+        subject_prefix: If it is not empty, only the subjects whose IRIs begin with it expire.
+        deletes_parts: Whether the parts of a subject (`parts.py`) expire with it.
+
     Raises:
         InvalidSetting: An IRI or the duration is invalid.
     """
 
+    subject_prefix = ""
+    deletes_parts = True
+
     def __init__(self, path: str, config: RetentionConfig, prologue: Prologue) -> None:
-        self.time_property = _parse_iri(f"{path}.time_property", config.time_property, prologue)
+        self.path = path
+        self.time_property = parse_iri_setting(f"{path}.time_property", config.time_property, prologue)
         self.graphs = {
-            DefaultGraph() if graph == "default" else _parse_iri(f"{path}.graphs", graph, prologue)
+            DefaultGraph() if graph == "default" else parse_iri_setting(f"{path}.graphs", graph, prologue)
             for graph in config.graphs
         }
         self.max_age_ns = parse_duration_ns(config.max_age) or 0
@@ -74,8 +82,10 @@ class ExpiryRule:
         return sorted(graph.value if isinstance(graph, NamedNode) else "default" for graph in self.graphs)
 
     def is_time_quad(self, quad: Quad) -> bool:
-        """Check whether a quad has the time property, in a graph that the policy covers."""
-        return quad.predicate == self.time_property and self.covers_graph(quad.graph_name)
+        """Check whether a quad has the time property, with a subject and in a graph that the policy covers."""
+        if quad.predicate != self.time_property or not self.covers_graph(quad.graph_name):
+            return False
+        return not self.subject_prefix or str(quad.subject).startswith(f"<{self.subject_prefix}")
 
     def find_expiry_second(self, quad: Quad) -> int | None:
         """Return the first whole second at which a quad's object is too old, or None if that is no time.
@@ -95,7 +105,7 @@ class ExpiryRule:
         return [(second, quad) for quad in quads if (second := self.find_expiry_second(quad)) is not None]
 
 
-def _parse_iri(setting: str, text: str, prologue: Prologue) -> NamedNode:
+def parse_iri_setting(setting: str, text: str, prologue: Prologue) -> NamedNode:
     """Read an IRI in full, in angle brackets, or with a prefix from `sparql.prefixes`."""
     if has_undeclared_prefix(text, prologue.prefixes):
         prefix = text.partition(":")[0]

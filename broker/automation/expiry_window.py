@@ -43,11 +43,11 @@ class ExpiryWindow:
         scan_retry: The failures of scans.
     """
 
-    def __init__(self, name: str, rule: ExpiryRule, store: EmbeddedStore) -> None:
+    def __init__(self, rule: ExpiryRule, store: EmbeddedStore) -> None:
         self._rule = rule
         self._store = store
         self._scan: TimeScan | None = None
-        self.scan_retry = RetrySchedule(f"the scan of the retention policy {name}")
+        self.scan_retry = RetrySchedule(f"the scan for the expiring times of {rule.path}")
         self.reset()
 
     def reset(self) -> None:

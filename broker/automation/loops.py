@@ -84,7 +84,10 @@ class _Link(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TriggerChain:
-    """The triggers whose runs have caused one another, starting after a client's update or a clock tick."""
+    """The triggers whose runs have caused one another, starting after a client's update or a clock tick.
+
+    Triggers and policies are named by their sections, such as `triggers.count`.
+    """
 
     _links: Mapping[str, _Link] = field(default_factory=dict)  # in the order of each trigger's latest run
 
@@ -103,11 +106,12 @@ class TriggerChain:
     def describe_loop(self, name: str, max_depth: int) -> str:
         """Say why the trigger `name` is stopped for some solutions, and name the other triggers of its loop."""
         if policy := self._links[name].undone_by:
-            return f"it writes times that retention.{policy} deletes at once, which makes it run again"
+            return f"it writes times that {policy} deletes at once, which makes it run again"
         names = list(self._links)
-        others = ", ".join(f"triggers.{other}" for other in names[names.index(name) + 1 :])
+        others = ", ".join(names[names.index(name) + 1 :])
         route = f" through {others}" if others else ""
-        return f"it caused itself{route} {max_depth} times in a row without progress (triggers.{name}.max_depth)"
+        setting = f" ({name}.max_depth)" if name.startswith("triggers.") else ""
+        return f"it caused itself{route} {max_depth} times in a row without progress{setting}"
 
     def add_runs(
         self, name: str, rows: list[Row], inserted: Iterable[Quad], match_quads: QuadMatcher, now_ns: int

@@ -27,10 +27,13 @@ _PART_CLASS_BY_PROPERTY = {
 class PartFinder:
     """A view of the asserted quads that knows the parts of subjects. It is valid while the store lock is held.
 
-    A node for which `has_own_time` is true is no part, because it expires by itself.
+    A node for which `has_own_time` is true is no part, because it expires by itself. Without `has_parts`, no node is.
     """
 
-    def __init__(self, asserted: pyoxigraph.Store, has_own_time: Callable[[SubjectInGraph], bool]) -> None:
+    def __init__(
+        self, asserted: pyoxigraph.Store, has_own_time: Callable[[SubjectInGraph], bool], *, has_parts: bool
+    ) -> None:
+        self._has_parts = has_parts
         self._asserted = asserted
         self._has_own_time = has_own_time
 
@@ -59,6 +62,8 @@ class PartFinder:
 
     def find_adopted_node(self, quad: Quad) -> SubjectInGraph | None:
         """Return the stored node that a new quad could turn into a part of something that expires, or None."""
+        if not self._has_parts:
+            return None
         if quad.predicate == _RDF_TYPE and quad.object in _PART_CLASS_BY_PROPERTY.values():
             subject = (quad.subject, quad.graph_name)
             return subject if self.has_quads(subject) else None
@@ -71,7 +76,7 @@ class PartFinder:
 
     def _find_parts(self, quads: Iterable[Quad]) -> Iterator[SubjectInGraph]:
         for quad in quads:
-            if isinstance(quad.object, BlankNode) or self._is_named_part(quad):
+            if self._has_parts and (isinstance(quad.object, BlankNode) or self._is_named_part(quad)):
                 yield quad.object, quad.graph_name
 
     def _is_named_part(self, link: Quad) -> bool:

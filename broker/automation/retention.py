@@ -47,19 +47,19 @@ _MAX_HEALTHY_LAG_DURATION_S = 30
 
 
 class RetentionPolicy:
-    """One section `[retention.NAME]`, with the queue of the times that it watches. Only the core changes it.
+    """The retention of one `section`, with the queue of the times that it watches. Only the core changes it.
 
     All times that it takes and returns are those of the dataset's `DeletionClock`. It deletes nothing during a `hold`.
     """
 
-    def __init__(self, name: str, rule: ExpiryRule, store: EmbeddedStore, hold: ClockHold) -> None:
-        self.name = name
+    def __init__(self, rule: ExpiryRule, store: EmbeddedStore, hold: ClockHold) -> None:
+        self.section = rule.path
         self._hold = hold
         self._store = store
         self._clock = store.dataset.deletion_clock.read_ns
         self._rule = rule
-        self._retry = RetrySchedule(f"the retention policy {name}")
-        self._window = ExpiryWindow(name, self._rule, store)
+        self._retry = RetrySchedule(f"the deletion by {rule.path}")
+        self._window = ExpiryWindow(self._rule, store)
         self._batch_size = _MIN_BATCH_SIZE
         self._has_backlog = False
         self._debt = 0.0
@@ -159,8 +159,9 @@ class RetentionPolicy:
         if now_ns < self._paused_until_ns:
             self._debt = 0
 
-    def health(self, now_ns: int) -> dict[str, Any]:
+    def health(self) -> dict[str, Any]:
         """Return the policy's counters and its current problem. Any thread may call this."""
+        now_ns = self._clock()
         lag_s = self._measure_lag_s(now_ns)
         since_ns = self._lagging_since_ns
         is_behind = (
@@ -229,7 +230,8 @@ class RetentionPolicy:
 
     def create_part_finder(self) -> PartFinder:
         """Create the view of the dataset that tells what expires with a subject."""
-        return PartFinder(self._store.derivers.view_asserted_quads(), self._has_time_property)
+        asserted = self._store.derivers.view_asserted_quads()
+        return PartFinder(asserted, self._has_time_property, has_parts=self._rule.deletes_parts)
 
     def _has_time_property(self, subject: SubjectInGraph) -> bool:
         return any(True for _ in self._store.match_quads(subject[0], self._rule.time_property, None, subject[1]))

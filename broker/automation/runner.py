@@ -1,6 +1,6 @@
 """The runner of triggers, which keeps their solutions current and applies their updates.
 
-Each trigger subscribes to its WHERE clause, with its name as the subscriber ID. Every outcome of the core passes
+Each trigger subscribes to its WHERE clause, under a subscriber ID of its own. Every outcome of the core passes
 through the runner, which gives the triggers their messages and keeps the rest for the clients.
 
 The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
@@ -14,12 +14,11 @@ through a time that is due at once, and through the deletion of a time that had 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Collection
 from functools import partial
 from itertools import count
 from typing import TypeAlias
 
-from triplewire.broker.config import TriggerConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError
@@ -43,7 +42,6 @@ from .batches import choose_batch
 from .loops import NO_CHAIN, TriggerChain
 from .retry import is_due
 from .trigger import Cause, Trigger
-from .trigger_update import TriggerUpdate
 
 _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
 
@@ -119,21 +117,16 @@ class TriggerRunner:
         for trigger in self.triggers.values():
             self._unsubscribe(trigger)
 
-    def replace_triggers(
-        self, updates: Mapping[str, TriggerUpdate], configs: Mapping[str, TriggerConfig], kept_names: Container[str]
-    ) -> None:
-        """Continue with the triggers in `updates`. Those in `kept_names` keep their subscriptions and solutions."""
+    def replace_triggers(self, triggers: Collection[Trigger]) -> None:
+        """Continue with other triggers. Those that are running already keep their subscriptions and solutions."""
         for trigger in self.triggers.values():
-            if trigger.name not in kept_names:
+            if trigger not in triggers:
                 self._unsubscribe(trigger)
-        self.triggers = {  # a new dictionary, because the event loop reads it
-            name: self.triggers[name] if name in kept_names else Trigger(name, update, configs[name].max_depth)
-            for name, update in updates.items()
-        }
+        self.triggers = {trigger.subscriber_id: trigger for trigger in triggers}
 
     def _unsubscribe(self, trigger: Trigger) -> None:
         trigger.reset()
-        self._execute_own_request(trigger, SubscriberLeft(trigger.name))
+        self._execute_own_request(trigger, SubscriberLeft(trigger.subscriber_id))
 
     def retry_due_work(self, now_ns: int) -> None:
         """Make the solutions pending whose retry is due, and start the subscriptions that are missing."""
@@ -144,14 +137,12 @@ class TriggerRunner:
         for trigger in reversed(self.triggers.values()):
             if not trigger.is_subscribed and is_due(trigger.next_work_at_ns, now_ns):
                 trigger.is_subscribed = True
-                request = SubscribeRequest(trigger.update.query, trigger.name, is_internal=True)
+                request = SubscribeRequest(trigger.update.query, trigger.subscriber_id, is_internal=True)
                 if error := self._execute_own_request(trigger, request):
                     trigger.record_subscription_failure(error, now_ns)
 
     def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:
-        return call_core_catching_errors(
-            f"the subscription of the trigger {trigger.name}", partial(self.execute, request)
-        )
+        return call_core_catching_errors(f"the subscription of {trigger.section}", partial(self.execute, request))
 
     def _is_lagging(self, trigger: Trigger) -> bool:
         return self._core.is_subscription_lagging(trigger.spuid)
@@ -175,7 +166,7 @@ class TriggerRunner:
             needs_queries = self._is_lagging(trigger)
             rows = trigger.list_newest_rows(cause)
             run = partial(self._run_batch, trigger, rows, cause)
-            if error := call_core_catching_errors(f"the trigger {trigger.name}", run):
+            if error := call_core_catching_errors(trigger.section, run):
                 trigger.record_failure(rows, cause, error, self._core.clock())
             if error or needs_queries:
                 triggers.remove(trigger)
@@ -186,12 +177,19 @@ class TriggerRunner:
 
     def _run_batch(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
         """Write the runs for some of the pending `rows`. After an error, that list has the solutions that failed."""
+        # Each subscription has its own NOW(), and one tick may not reach them all. Two triggers with opposite
+        # conditions would undo each other's runs for as long as their times differ.
+        if (outcome := self._core.advance_overdue_clock(trigger.spuid)) is not None:
+            self._route_own_outcome(outcome, NO_CHAIN)
+            rows[:] = filter(trigger.is_pending, rows)
+            if not rows:
+                return
         store = self._store
         now_ns = self._core.clock()
         with store.store_lock:
-            looping = cause.chain.find_looping_rows(trigger.name, trigger.max_depth, rows, store.match_quads, now_ns)
+            looping = cause.chain.find_looping_rows(trigger.section, trigger.max_depth, rows, store.match_quads, now_ns)
         if looping:
-            trigger.stop_rows(looping, cause.chain.describe_loop(trigger.name, trigger.max_depth), now_ns)
+            trigger.stop_rows(looping, cause.chain.describe_loop(trigger.section, trigger.max_depth), now_ns)
             return
         rows[:] = self._confirm_solutions(trigger, rows, cause)
         if not rows:
@@ -200,9 +198,9 @@ class TriggerRunner:
         runs, deleted, inserted = choose_batch(trigger.update, candidates, store, now_ns)
         rows[:] = (tuple(run.solution.values()) for run in runs)
         with store.store_lock:
-            chain = cause.chain.add_runs(trigger.name, rows, inserted, store.match_quads, now_ns)
+            chain = cause.chain.add_runs(trigger.section, rows, inserted, store.match_quads, now_ns)
         trigger.start_runs(rows, runs, len(candidates))
-        delta = self.write(partial(store.write_quads, deleted, inserted, author=f"triggers.{trigger.name}"), chain)
+        delta = self.write(partial(store.write_quads, deleted, inserted, author=trigger.section), chain)
         applied_rows = rows.copy()
         rows.clear()  # a later error must not cause another run
         try:

@@ -134,7 +134,8 @@ class TimeScan:
 
 def _build_query(request: ScanRequest, store: pyoxigraph.Store) -> str:
     rule = request.rule
-    pattern = f"{{ ?s {rule.time_property} ?t }}"
+    subject_filter = f'FILTER(STRSTARTS(STR(?s), "{rule.subject_prefix}"))' if rule.subject_prefix else ""
+    pattern = f"{{ ?s {rule.time_property} ?t {subject_filter} }}"
     spared_graphs = " ".join(str(graph) for graph in store.named_graphs() if is_spared_by_default(graph))
     exclusion = f"MINUS {{ VALUES ?g {{ {spared_graphs} }} }}" if spared_graphs else ""
     branches = [

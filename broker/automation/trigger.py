@@ -54,14 +54,17 @@ class Trigger:
     """One trigger's solutions and counters. Only the core thread changes it.
 
     Attributes:
+        section: The full name of the trigger's section, by which messages and the journal refer to it.
+        subscriber_id: That name, followed by the `step` if the section has several triggers.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
-    def __init__(self, name: str, update: TriggerUpdate, max_depth: int) -> None:
-        self.name = name
+    def __init__(self, section: str, update: TriggerUpdate, max_depth: int, step: str = "") -> None:
+        self.section = section
+        self.subscriber_id = f"{section} {step}" if step else section
         self.update = update
         self.max_depth = max_depth
         self.is_subscribed = False
@@ -70,8 +73,8 @@ class Trigger:
         self.imminent_chain = NO_CHAIN, 0
         self.run_log = RunLog()
         self.variables: tuple[str, ...] = ()
-        self.subscribe_retry = RetrySchedule(f"the subscription of the trigger {name}")
-        self._run_retry = RetrySchedule(f"the trigger {name}")
+        self.subscribe_retry = RetrySchedule(f"the subscription of {section}")
+        self._run_retry = RetrySchedule(section)
         self._rows: Counter[Row] = Counter()
         self._pending: OrderedDict[Row, Cause] = OrderedDict()
         self._failed: dict[Row, Cause] = {}
@@ -160,6 +163,10 @@ class Trigger:
         newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._pending))
         return list(islice(newest, self._batch_size))
 
+    def is_pending(self, row: Row) -> bool:
+        """Check whether the trigger has yet to run for a solution."""
+        return bool(self.spuid) and row in self._pending
+
     def to_solutions(self, rows: Iterable[Row]) -> list[Solution]:
         """Convert rows of the subscription to mappings from the names of variables."""
         return [dict(zip(self.variables, row, strict=True)) for row in rows]
@@ -184,9 +191,9 @@ class Trigger:
         if self.update.creates_new_values and not self._has_warned_of_repeats and self._count_remaining():
             self._has_warned_of_repeats = True
             log.warning(
-                "a solution of the trigger %s remains after its update, so a restart will repeat that update; "
+                "a solution of %s remains after its update, so a restart will repeat that update; "
                 "add a FILTER NOT EXISTS for what it inserts",
-                self.name,
+                self.section,
             )
 
     def record_backlog(self, now_ns: int) -> None:

@@ -69,6 +69,9 @@ def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> Tr
 class TriggerUpdate:
     """One DELETE/INSERT operation that can be applied for chosen solutions of its WHERE clause.
 
+    A solution that changes with time would run again and again. So such a clause is refused, unless the caller knows
+    that the update `removes_own_solutions`.
+
     Attributes:
         text: The update as it was written.
         query: The query whose rows are those solutions.
@@ -80,7 +83,7 @@ class TriggerUpdate:
         RequestError: The update is invalid, or cannot be a trigger.
     """
 
-    def __init__(self, update: Update, config: Config) -> None:
+    def __init__(self, update: Update, config: Config, *, removes_own_solutions: bool = False) -> None:
         text = self.text = update.sparql
         self._base_iri = config.sparql.base_iri
         prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
@@ -99,7 +102,8 @@ class TriggerUpdate:
         for name in sorted(set(operation.template_variables) - tree.variables_in_scope(where)):
             raise syntax_error(text, where.start_offset, f"?{name} has no value; bind it in the WHERE clause")
         deferred = find_changing_binds(where)
-        _check_where_clause(parsed, where, deferred)
+        if not removes_own_solutions:
+            _check_where_clause(parsed, where, deferred)
         rewriter = SparqlTextRewriter(parsed)
         for bind in deferred:
             cut_bind(parsed, rewriter, bind)

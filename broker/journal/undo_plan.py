@@ -72,7 +72,7 @@ class UndoPlan:
         created_graphs: The graphs to create again.
         dropped_graphs: The graphs to drop if the undo leaves them empty.
         undone_by: The last record that has undone the same record, if any.
-        trigger_records: The records that triggers wrote directly after the record.
+        trigger_records: The records that triggers and alarm rules wrote directly after the record.
         last_sequence, last_time_ms: The last record that the plan takes into account.
 
     Raises:
@@ -165,7 +165,7 @@ class UndoPlan:
         """Take the next record into account."""
         sequence = self.last_sequence = record.sequence_number
         self.last_time_ms = record.time_ms
-        if sequence == self.trigger_records.stop and read_author(record).client_id.startswith("triggers."):
+        if sequence == self.trigger_records.stop and read_author(record).client_id.startswith(("triggers.", "alarms.")):
             self.trigger_records = range(self.trigger_records.start, sequence + 1)
         if self._graph_exists:
             for graphs, exists in ((record.dropped_graphs, False), (record.created_or_written_graphs, True)):

@@ -73,6 +73,7 @@ def describe_held_deletions(clock: DeletionClock, config: Config) -> str:
     """Say why the clock holds back deletions. Return an empty string if it does not, or if no data has a max age."""
     has_max_age = (
         any(policy.is_enabled for policy in config.retention.values())
+        or any(alarm.is_enabled for alarm in config.alarms.values())
         or any(history.is_enabled and history.max_age for history in config.history.values())
         or any(stream.history_s for stream in config.streams.values())
     )

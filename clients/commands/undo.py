@@ -151,7 +151,7 @@ def _describe_preview(preview: dict[str, Any], rule: ConflictRule) -> Iterator[s
     if preview["trigger_records"]:
         first, last = preview["trigger_records"]
         records = f"record {first}" if first == last else f"records {first} to {last}"
-        yield f"triggers then wrote {records}; that is not undone, but triggers react to the undo as to any update"
+        yield f"alarms or triggers then wrote {records}; that is not undone, but they react to the undo as usual"
     for name, kind in preview["histories"].items():
         yield f"the history {name} {_HISTORY_NOTES[kind]}"
 

@@ -22,7 +22,7 @@ from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import EvaluationTooSlow, StoreError
 from triplewire.broker.model import ClockTick, CoreRequestOutcome, OffloadedTaskDone
 from triplewire.broker.server.parts.automation import AutomationPart
-from triplewire.broker.server.parts.section_digests import SectionDigests
+from triplewire.broker.server.parts.section_digests import SectionChanges, SectionDigests
 from triplewire.broker.server.stores import open_store
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
@@ -55,7 +55,8 @@ class AutomatedBroker(ManualClockCore):
 
     def __init__(self, now=START, **sections):
         defaults = {"sparql": {"prefixes": PREFIXES}, "scheduler": {"reader_isolation": "thread"}}
-        config = build_section(Config, defaults | sections)
+        self._settings = defaults | sections
+        config = build_section(Config, self._settings)
         check_config(config)
         self.now, self.views_by_spuid, self.tasks = now, {}, []
         self.store = open_store(config, DeletionClock("", self._read_clock, self._read_uptime))
@@ -66,10 +67,29 @@ class AutomatedBroker(ManualClockCore):
             self.store, self.subscriptions, 60, 2
         )
         self.core = Automation(Core(self.store, self.subscriptions, self.background), self.store)
-        sections = AutomationPart.check(config, ProblemCollector(), SectionDigests(config))
-        self.core.reconfigure(config, sections.trigger_updates, sections.expiry_rules, (), CoreRequestOutcome())
+        self._digests = {}
+        self.reload()
         self.core.start_term()
         self.execute(ClockTick())
+
+    def reload(self, **sections):
+        """Replace some sections of the settings, as a confirmed reload does."""
+        self._settings |= sections
+        config = build_section(Config, self._settings)
+        problems, digests = ProblemCollector(), SectionDigests(config)
+        checked = AutomationPart.check(config, problems, digests)
+        problems.raise_if_any()
+        unchanged = SectionChanges.between(self._digests, digests.local).unchanged
+        self._digests = digests.local
+        outcome = self.core.reconfigure(
+            config,
+            unchanged,
+            CoreRequestOutcome(),
+            trigger_updates=checked.trigger_updates,
+            alarm_rules=checked.alarm_rules,
+            expiry_rules=checked.expiry_rules,
+        )
+        self._hear(outcome)
 
     def _read_clock(self):
         self.now += self.tick_ns

@@ -100,6 +100,8 @@ def _compare_results(
         yield from _describe_output(name, output, present_results[name], _evaluate(store, name, output))
     if any(trigger.is_enabled for trigger in config.triggers.values()):
         yield "triggers and new readings can make the outputs send more"
+    if any(alarm.is_enabled for alarm in config.alarms.values()):
+        yield "the alarm rules then judge the earlier readings, which can make the outputs send more"
 
 
 def _evaluate(store: EmbeddedStore, name: str, output: OutputConfig) -> Bindings | str:

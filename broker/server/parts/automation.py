@@ -1,18 +1,22 @@
-"""The part for triggers and retention, which also runs the SPARQL constraints of the shapes."""
+"""The part for triggers, alarms and retention, which also runs the SPARQL constraints of the shapes."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.alarm_terms import list_stored_rules
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import ClockTick
 from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.store.embedded import EmbeddedStore
 
 from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
@@ -21,6 +25,7 @@ from .section_digests import SectionDigests
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
+    from triplewire.broker.automation.alarms.rule import AlarmRule
     from triplewire.broker.automation.automation import Automation
     from triplewire.broker.automation.expiry_rule import ExpiryRule
     from triplewire.broker.automation.trigger_update import TriggerUpdate
@@ -33,6 +38,9 @@ _METRICS = (
     ("triggers.remaining", "trigger_solutions_remaining", "Solutions that still hold after their run"),
     ("triggers.failures", "trigger_failures_total", "Failed updates and subscriptions of triggers"),
     ("triggers.stopped", "triggers_stopped", "Triggers that were stopped because they did not settle"),
+    ("alarms.runs", "alarm_runs_total", "Updates applied by alarm rules"),
+    ("alarms.failures", "alarm_failures_total", "Failed updates and subscriptions of alarm rules"),
+    ("alarms.invalid", "alarm_invalid_rows", "Rows that alarm rules cannot judge"),
     ("retention.watched", "retention_times", "Stored times that retention watches"),
     ("retention.invalid", "retention_invalid_times", "Values of time properties that are not times"),
     ("retention.expired", "retention_subjects_total", "Subjects deleted by retention"),
@@ -44,16 +52,22 @@ _METRICS = (
 
 @dataclass(frozen=True, slots=True)
 class AutomationSections:
-    """The enabled triggers and retention policies, by name."""
+    """The enabled triggers and alarm rules by name, and what expires, by the full name of its section.
+
+    Planning adds whether the dataset has alarms of removed rules, and the rules whose removal is not confirmed.
+    """
 
     trigger_updates: dict[str, TriggerUpdate] = field(default_factory=dict)
     expiry_rules: dict[str, ExpiryRule] = field(default_factory=dict)
+    alarm_rules: dict[str, AlarmRule] = field(default_factory=dict)
+    has_removed_alarms: bool = False
+    held_alarm_names: tuple[str, ...] = ()
 
 
 class AutomationPart(Part[AutomationSections]):
     """The owner of a broker's `Automation`, which is created and wrapped around the core when first needed."""
 
-    config_fields = components = ("triggers", "retention")
+    config_fields = components = ("triggers", "alarms", "retention")
     metrics = _METRICS
 
     def __init__(self, context: PartContext) -> None:
@@ -64,7 +78,7 @@ class AutomationPart(Part[AutomationSections]):
 
     @staticmethod
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> AutomationSections:
-        """Build the updates of the triggers, and the rules of the policies."""
+        """Build the updates of the triggers, the alarm rules, and the rules of the policies."""
         sections = AutomationSections()
         for name, trigger in config.triggers.items():
             if trigger.is_enabled:
@@ -74,39 +88,64 @@ class AutomationPart(Part[AutomationSections]):
                     update = sections.trigger_updates[name] = load_trigger_update(name, trigger, config)
                     contents = [update.text, update.query.default_graphs, update.query.named_graphs]
                     digests.add(f"triggers.{name}", trigger, contents, sparql=[update.text])
+        for name, alarm in config.alarms.items():
+            if alarm.is_enabled:
+                from triplewire.broker.automation.alarms.rule import AlarmRule
+
+                with problems.collect():
+                    rule = sections.alarm_rules[name] = AlarmRule(name, config)
+                    sections.expiry_rules[rule.path] = rule.expiry_rule
+                    digests.add(rule.path, alarm, sparql=[alarm.query, alarm.when, alarm.until, alarm.graph])
         for name, policy in config.retention.items():
             if policy.is_enabled:
                 from triplewire.broker.automation.expiry_rule import ExpiryRule
 
                 prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
                 with problems.collect():
-                    sections.expiry_rules[name] = ExpiryRule(f"retention.{name}", policy, prologue)
+                    sections.expiry_rules[f"retention.{name}"] = ExpiryRule(f"retention.{name}", policy, prologue)
                     digests.add(f"retention.{name}", policy, sparql=[policy.time_property, *policy.graphs])
         return sections
 
     async def plan(self, sections: AutomationSections, transition: Transition) -> Change | None:
-        """Plan the change. A policy that deletes more than the operator has agreed to needs a confirmation."""
-        if self.context.engine.embedded_store is None:
+        """Plan the change. Clearing open alarms, or deleting more than has been agreed to, needs a confirmation."""
+        store = self.context.engine.embedded_store
+        if store is None:
             return None
         if transition.reason is Reason.START and (cluster := self.context.replication.cluster) is not None:
             self._ages = AgesInKafka(cluster.shared_state)
+        stored_rules = await asyncio.to_thread(_read_stored_rules, store)
+        removed_rules = [(name, graph) for name, graph in stored_rules if name not in sections.alarm_rules]
+        removals = await self._describe_removals(removed_rules, transition.config)
         confirmed = self._ages.get(_AGES_KEY)
-        unconfirmed_names = self._list_unconfirmed(sections.expiry_rules, confirmed, transition.reason)
-        held_names = unconfirmed_names if transition.must_hold else []
-        rules = {name: rule for name, rule in sections.expiry_rules.items() if name not in held_names}
+        # A rule that has never stored an alarm has nothing to delete.
+        harmless = {rule.path for name, rule in sections.alarm_rules.items() if name not in dict(stored_rules)}
+        unconfirmed = self._list_unconfirmed(sections.expiry_rules, confirmed, transition.reason)
+        unconfirmed = [section for section in unconfirmed if section not in harmless]
+        held_sections = unconfirmed if transition.must_hold else []
+        rules = {section: rule for section, rule in sections.expiry_rules.items() if section not in held_sections}
         ages = [rule.describe_reach() for rule in rules.values()]
-        if held_names:  # the operator can go back to the earlier settings without a confirmation
+        if held_sections:  # the operator can go back to the earlier settings without a confirmation
             ages += [age for age in confirmed or () if age not in ages]
-        change = _AutomationChange(
-            partial(self._commit, AutomationSections(sections.trigger_updates, rules), transition),
-            partial(self._finish, ages, transition.reason),
+        planned = replace(
+            sections,
+            expiry_rules=rules,
+            has_removed_alarms=bool(removed_rules),
+            held_alarm_names=tuple(removals) if transition.must_hold else (),
         )
-        for name in unconfirmed_names:
-            policy = transition.config.retention[name]
-            change.confirmations.append(
-                f"retention.{name} deletes each subject whose {policy.time_property} is older than {policy.max_age}"
-            )
+        change = _AutomationChange(
+            partial(self._commit, planned, transition), partial(self._finish, ages, transition.reason)
+        )
+        change.confirmations += removals.values()
+        change.confirmations += [_describe_deletion(section, transition.config) for section in unconfirmed]
         return change
+
+    async def _describe_removals(self, removed_rules: list[tuple[str, SourceGraph]], config: Config) -> dict[str, str]:
+        if not removed_rules or not self.context.replication.writer_role.is_writer:
+            return {}
+        from .removed_alarms import describe_removals
+
+        store = self.context.engine.require_embedded_store()
+        return await asyncio.to_thread(describe_removals, removed_rules, store, config)
 
     def _list_unconfirmed(self, rules: dict[str, ExpiryRule], confirmed: list[Any] | None, reason: Reason) -> list[str]:
         if self.context.config.follow.url:  # a follower ignores retention
@@ -115,7 +154,7 @@ class AutomationPart(Part[AutomationSections]):
         if reason is not Reason.RELOAD and (confirmed is None or is_empty):
             return []
         reaches = [*(confirmed or ()), *(rule.describe_reach() for rule in self._rules_in_force.values())]
-        return [name for name, rule in rules.items() if not any(map(rule.is_within, reaches))]
+        return [section for section, rule in rules.items() if not any(map(rule.is_within, reaches))]
 
     def _commit(self, sections: AutomationSections, transition: Transition, transaction: Transaction) -> None:
         changes, is_on_kafka = transition.changes, self.context.replication.cluster is not None
@@ -124,15 +163,22 @@ class AutomationPart(Part[AutomationSections]):
         if self._automation is None:
             validator = self.context.engine.require_embedded_store().derivers.validator
             has_queries = validator is not None and validator.has_queries
+            has_alarms = sections.alarm_rules or sections.has_removed_alarms
             # On Kafka, each new writer checks the derived graphs.
-            if not (sections.trigger_updates or sections.expiry_rules or has_queries or is_on_kafka):
+            if not (sections.trigger_updates or sections.expiry_rules or has_alarms or has_queries or is_on_kafka):
                 return
             self._automation = self._create_automation()
         if is_on_kafka and changes.affect("inference", "validation") and transaction.outcome.update_result is None:
             self._automation.mark_derived_graphs_stale()  # this broker is not the writer, so it has not written them
         self._rules_in_force = sections.expiry_rules
         transaction.outcome = self._automation.reconfigure(
-            transition.config, sections.trigger_updates, sections.expiry_rules, changes.unchanged, transaction.outcome
+            transition.config,
+            changes.unchanged,
+            transaction.outcome,
+            trigger_updates=sections.trigger_updates,
+            alarm_rules=sections.alarm_rules,
+            expiry_rules=sections.expiry_rules,
+            held_alarm_names=sections.held_alarm_names,
         )
 
     def _create_automation(self) -> Automation:
@@ -171,7 +217,7 @@ class AutomationPart(Part[AutomationSections]):
         return self._automation is None or self._automation.are_triggers_current()
 
     def status(self) -> Status:
-        """Return the counters and problems of the triggers, the policies and the SPARQL constraints."""
+        """Return the counters and problems of the triggers, the alarms, the policies and the SPARQL constraints."""
         return Status() if self._automation is None else self._automation.status()
 
     def create_admin_routes(self) -> list[APIRouter]:
@@ -181,6 +227,19 @@ class AutomationPart(Part[AutomationSections]):
         return [
             create_trigger_routes(lambda rights: self._automation.describe_triggers(rights) if self._automation else [])
         ]
+
+
+def _read_stored_rules(store: EmbeddedStore) -> list[tuple[str, SourceGraph]]:
+    with store.store_lock:
+        return list_stored_rules(store.match_quads)
+
+
+def _describe_deletion(section: str, config: Config) -> str:
+    kind, _, name = section.partition(".")
+    if kind == "alarms":
+        return f"{section} deletes the alarms that cleared more than {config.alarms[name].max_age} ago"
+    policy = config.retention[name]
+    return f"{section} deletes each subject whose {policy.time_property} is older than {policy.max_age}"
 
 
 class _AutomationChange(Change):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
+from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.lifecycle import Change
@@ -30,7 +31,7 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
 
     @staticmethod
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> _UpdatesByName:
-        """Parse and check each update."""
+        """Parse and check each update, and add the one for alarms unless the settings have its name."""
         updates = {}
         for name, section in config.updates.items():
             if not section.is_enabled:
@@ -42,6 +43,12 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
                 contents = updates[name].configured.describe() if section.jsap else None
                 sparql = [section.update, *section.types.values(), str(contents)]
                 digests.add(f"updates.{name}", section, contents, sparql=sparql)
+        if config.alarms and ACKNOWLEDGE_UPDATE_NAME not in updates:
+            from triplewire.broker.automation.alarms.rule import build_acknowledge_update
+            from triplewire.gates.named_updates.definition import NamedUpdate
+
+            if (section := build_acknowledge_update(config)).is_enabled:
+                updates[ACKNOWLEDGE_UPDATE_NAME] = NamedUpdate(ACKNOWLEDGE_UPDATE_NAME, section, config)
         return updates
 
     async def plan(self, sections: _UpdatesByName, _transition: Transition) -> Change | None:

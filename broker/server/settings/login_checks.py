@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.problems import ProblemCollector
@@ -51,7 +52,9 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
                 Path(security.permissions), select_source_graphs(config), prefixes=config.sparql.prefixes
             )
             problems.warnings += permissions.warnings
-            for name in sorted(permissions.list_granted_updates().difference(config.updates)):
+            for name in sorted(
+                permissions.list_granted_updates().difference(config.updates, [ACKNOWLEDGE_UPDATE_NAME])
+            ):
                 problems.warnings.append(
                     f"{security.permissions}: `run` lists {name!r}, but there is no [updates.{name}]"
                 )

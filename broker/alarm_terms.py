@@ -1,0 +1,80 @@
+"""The names under which alarms are stored. They are part of the format of the dataset."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pyoxigraph import DefaultGraph, NamedNode
+
+from .derived_graphs import SourceGraph
+from .model import QuadMatcher
+
+NAMESPACE = "urn:triplewire:"
+ACKNOWLEDGE_UPDATE_NAME = "acknowledge_alarm"
+
+ALARM = NamedNode(f"{NAMESPACE}Alarm")
+RULE = NamedNode(f"{NAMESPACE}rule")
+ABOUT = NamedNode(f"{NAMESPACE}about")
+SINCE = NamedNode(f"{NAMESPACE}since")
+VALUE = NamedNode(f"{NAMESPACE}value")
+SEEN_AT = NamedNode(f"{NAMESPACE}seenAt")
+SEEN_BY = NamedNode(f"{NAMESPACE}seenBy")
+CLEARED_AT = NamedNode(f"{NAMESPACE}clearedAt")
+OPEN_ALARM = NamedNode(f"{NAMESPACE}openAlarm")
+# From a rule to the graph of its alarms. The triple is in that same graph, which tells the graph from a copy of it.
+STORED_IN = NamedNode(f"{NAMESPACE}storedIn")
+
+_RULE_PREFIX = f"{NAMESPACE}alarms:"
+_DEFAULT_GRAPH_IRI = NamedNode(f"{NAMESPACE}defaultGraph")
+
+
+class RuleTerms(NamedTuple):
+    """The IRIs of one rule. Each rule has its own properties, so that its writes affect no other rule's queries.
+
+    Attributes:
+        rule: The rule itself.
+        alarm_prefix: The start of the IRIs of the rule's alarms.
+        open_for: The property from an open alarm to its key.
+        pending_for: The property from a pending alarm to its key.
+        pending_since, pending_value: The time and the value of the row that has made an alarm pending.
+        noticed_at: The time at which the broker saw that row.
+    """
+
+    rule: NamedNode
+    alarm_prefix: str
+    open_for: NamedNode
+    pending_for: NamedNode
+    pending_since: NamedNode
+    pending_value: NamedNode
+    noticed_at: NamedNode
+
+    @classmethod
+    def from_name(cls, name: str) -> RuleTerms:
+        """Return the IRIs of the section `[alarms.NAME]`."""
+        iri = f"{_RULE_PREFIX}{name}"
+        return cls(
+            rule=NamedNode(iri),
+            alarm_prefix=f"{iri}:",
+            open_for=NamedNode(f"{iri}#openFor"),
+            pending_for=NamedNode(f"{iri}#pendingFor"),
+            pending_since=NamedNode(f"{iri}#pendingSince"),
+            pending_value=NamedNode(f"{iri}#pendingValue"),
+            noticed_at=NamedNode(f"{iri}#noticedAt"),
+        )
+
+
+def get_graph_iri(graph: SourceGraph) -> NamedNode:
+    """Return the IRI that stands for a graph as the object of `STORED_IN`."""
+    return graph if isinstance(graph, NamedNode) else _DEFAULT_GRAPH_IRI
+
+
+def list_stored_rules(match_quads: QuadMatcher) -> list[tuple[str, SourceGraph]]:
+    """Return the name of each rule that has stored an alarm, together with the graph of that alarm."""
+    rules: list[tuple[str, SourceGraph]] = []
+    for quad in match_quads(None, STORED_IN, None, None):
+        rule, graph = quad.subject, quad.graph_name
+        if not isinstance(rule, NamedNode) or not rule.value.startswith(_RULE_PREFIX) or "#" in rule.value:
+            continue
+        if isinstance(graph, NamedNode | DefaultGraph) and quad.object == get_graph_iri(graph):
+            rules.append((rule.value.removeprefix(_RULE_PREFIX), graph))
+    return rules

@@ -1,0 +1,175 @@
+"""The query and the conditions of an alarm rule, as pieces of SPARQL that can be repeated within one update."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from itertools import count
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker.config import AlarmConfig, Config
+from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.errors import InvalidSetting, MalformedRequest, RequestError, SparqlSyntaxError
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.diagnosis import syntax_error
+from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.validation import check_syntax
+from triplewire.broker.values.namespaces import XSD
+
+
+@contextlib.contextmanager
+def blaming_setting(setting: str) -> Iterator[None]:
+    """Translate a `RequestError` of the block into an `InvalidSetting` that names `setting`."""
+    try:
+        yield
+    except SparqlSyntaxError as error:
+        raise InvalidSetting(setting, error.reason or error.description, error.line or 1) from error
+    except RequestError as error:
+        raise InvalidSetting(setting, error.description) from error
+
+
+class AlarmQuery:
+    """The parsed SPARQL of the section at `path`, whose alarms are stored in `graph`.
+
+    Attributes:
+        key, time, value: The variables that the settings name, with their `?`. The last two can be empty.
+        compared_variables: The names of the columns that the conditions use.
+        base_declaration: The BASE with which an update must begin.
+        using_clauses: The dataset that an update must have.
+
+    Raises:
+        InvalidSetting: The query or a condition is invalid, or a variable is not a column of the query.
+    """
+
+    def __init__(self, path: str, section: AlarmConfig, graph: SourceGraph, config: Config) -> None:
+        self._path = path
+        self._config = config
+        self._copy_numbers = count()
+        with blaming_setting(f"{path}.query"):
+            self._query = self._parse(
+                section.query, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
+            )
+        self.base_declaration = self._query.prologue.base_declaration
+        in_scope = tree.variables_in_scope(self._query.syntax_tree)
+        self._columns = [name for name in self._query.variable_names() if name in in_scope]
+        self.key = self._find_column("key", section.key)
+        self.time = self._find_column("time", section.time) if section.time else ""
+        self.value = self._find_column("value", section.value) if section.value else ""
+        self._when = self._parse_condition("when", section.when)
+        self._until = self._parse_condition("until", section.until) if section.until else None
+        self._conditions = [self._when] if self._until is None else [self._when, self._until]
+        compared = {name for condition in self._conditions for name in _get_expression(condition).variables}
+        self.compared_variables = [name for name in self._columns if name in compared]
+        self.using_clauses = ""
+        self._graph_of_patterns = ""
+        self._choose_dataset(graph)
+
+    def _parse(self, text: str, prologue: Prologue) -> ParsedSparql[tree.Select]:
+        check_query_limits(text, self._config.limits)
+        parsed = parse_query(text, prologue)
+        if parsed.syntax_tree.form != "SELECT":
+            raise MalformedRequest("it must be a SELECT")
+        for node in tree.walk(parsed.syntax_tree):
+            if isinstance(node, tree.Service):
+                reason = "an alarm cannot see changes behind SERVICE; store that result with [summaries.NAME]"
+                raise syntax_error(text, node.group_pattern.start_offset, reason)
+            if isinstance(node, tree.FunctionCall) and node.name in tree.VOLATILE_FUNCTIONS:
+                raise syntax_error(text, node.start_offset, f"remove {node.name}(), whose value keeps changing")
+        check_syntax(text, prologue, update=False)
+        return parsed
+
+    def _parse_condition(self, setting: str, text: str) -> ParsedSparql[tree.Select]:
+        with blaming_setting(f"{self._path}.{setting}"):
+            try:
+                # The line break ends a comment.
+                parsed = self._parse(f"SELECT * {{ FILTER({text}\n) }}", self._query.prologue)
+            except SparqlSyntaxError as error:
+                if (error.line or 1) > text.count("\n") + 1:
+                    raise MalformedRequest("the expression is incomplete, or its brackets do not match") from error
+                raise
+            expression = _get_expression(parsed)
+        for name in sorted(expression.variables):
+            self._find_column(setting, name)
+        return parsed
+
+    def _find_column(self, setting: str, variable: str) -> str:
+        name = variable.removeprefix("?")
+        if name not in self._columns:
+            reason = f"{name!r:.80} is not a column of the query; it has {', '.join(self._columns)}"
+            raise InvalidSetting(f"{self._path}.{setting}", reason)
+        return f"?{name}"
+
+    def _choose_dataset(self, graph: SourceGraph) -> None:
+        """Decide how one update can read both the graphs after FROM and the graph of the alarms."""
+        select = self._query.syntax_tree
+        if not (select.default_graphs or select.named_graphs):
+            return
+        if isinstance(graph, NamedNode):
+            clauses = [f"USING {name.text}" for name in select.default_graphs]
+            clauses += [f"USING NAMED {name.text}" for name in select.named_graphs]
+            self.using_clauses = " ".join(dict.fromkeys([*clauses, f"USING NAMED {graph}"]))
+            return
+        # USING would hide the default graph, which has the alarms.
+        has_graph_patterns = any(parsed.graph_names for parsed in (self._query, *self._conditions))
+        if len(select.default_graphs) != 1 or has_graph_patterns:
+            reason = "these FROM clauses hide the default graph; set `graph` to store the alarms in a named graph"
+            raise InvalidSetting(f"{self._path}.query", reason)
+        self._graph_of_patterns = select.default_graphs[0].text
+
+    def create_variable(self, stem: str) -> str:
+        """Return a variable that begins with `stem`, and occurs in neither the query nor the conditions."""
+        used_names = [name for parsed in (self._query, *self._conditions) for name in parsed.variable_names()]
+        return f"?{next(unused_variable_names(stem, used_names))}"
+
+    def format_rows(self) -> str:
+        """Return the query as a sub-SELECT."""
+        parsed = self._query
+        select = parsed.syntax_tree
+        rewriter = self._create_rewriter(parsed)
+        if graphs := [*select.default_graphs, *select.named_graphs]:
+            start = parsed.token_start_offsets[parsed.normalized_token_texts.index("FROM")]
+            rewriter.replace(start, max(graph.end_offset for graph in graphs), "")
+        return f"{{ {rewriter.text_between(select.form_keyword_and_template_span[0], len(parsed.text))} }}"
+
+    def format_when(self) -> str:
+        """Return the expression `when`, in brackets."""
+        return self._format_condition(self._when)
+
+    def format_until(self) -> str:
+        """Return the expression `until`, in brackets, or an empty string if the rule has none."""
+        return "" if self._until is None else self._format_condition(self._until)
+
+    def _format_condition(self, parsed: ParsedSparql[tree.Select]) -> str:
+        rewriter = self._create_rewriter(parsed)
+        expression = _get_expression(parsed)
+        for part in expression.subexpressions():
+            match part:
+                case tree.BinaryOperationChain(["<" | "<=" | ">" | ">="], [tree.Variable(name), tree.Variable()]):
+                    # If a value and its limit are both text, SPARQL finds that "9" > "30". COALESCE() is an error.
+                    is_text = f"sameTerm(DATATYPE(?{name}), <{XSD}string>)"
+                    rewriter.replace_expression(part, f"IF({is_text}, COALESCE(), {rewriter.text_of(part)})")
+        return rewriter.text_of(expression)
+
+    def _create_rewriter(self, parsed: ParsedSparql[tree.Select]) -> SparqlTextRewriter:
+        rewriter = SparqlTextRewriter(parsed)
+        copy_number = next(self._copy_numbers)
+        for offset, text in zip(parsed.token_start_offsets, parsed.normalized_token_texts, strict=True):
+            if text.startswith("_:"):  # a label may occur in only one basic graph pattern (SPARQL 1.1 Query, 4.1.4)
+                rewriter.replace(offset, offset + 1, f"{text}_{copy_number}")
+        if self._graph_of_patterns:
+            for node in tree.walk(parsed.syntax_tree):
+                if isinstance(node, tree.TriplesBlock):
+                    start, end = node.start_offset, node.end_offset
+                    triples = rewriter.text_between(start, end)
+                    rewriter.replace(start, end, f"GRAPH {self._graph_of_patterns} {{ {triples} }}")
+        return rewriter
+
+
+def _get_expression(condition: ParsedSparql[tree.Select]) -> tree.Expression:
+    match condition.syntax_tree.where.elements:
+        case [tree.Filter(expression)] if condition.syntax_tree.where_end_offset == len(condition.text):
+            return expression
+    raise MalformedRequest("write one expression, such as ?t > ?limit")

@@ -1,0 +1,119 @@
+"""A checked section `[alarms.NAME]`, with its triggers and its retention, and the update that acknowledges alarms."""
+
+from __future__ import annotations
+
+import contextlib
+
+from pyoxigraph import DefaultGraph, NamedNode
+
+from triplewire.broker.alarm_terms import ALARM, CLEARED_AT, SEEN_AT, SEEN_BY, RuleTerms
+from triplewire.broker.automation.expiry_rule import ExpiryRule, parse_iri_setting
+from triplewire.broker.automation.trigger_update import TriggerUpdate
+from triplewire.broker.config import Config, NamedUpdateConfig, RetentionConfig
+from triplewire.broker.derived_graphs import SourceGraph, is_derived_graph
+from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.model import Update
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.values.durations import parse_duration_ns
+from triplewire.spu.deadlines import NS_PER_SECOND
+
+from .query import AlarmQuery, blaming_setting
+from .steps import StepWriter, format_in_graph
+
+_MAX_DELAY_DAYS = 36_500
+
+
+class AlarmRule:
+    """The parsed settings of the rule `name`.
+
+    Attributes:
+        path: The full name of the section.
+        graph: The graph that holds the rule's alarms.
+        steps: The updates of the rule's triggers, by the name of their step.
+        row_check: An update whose solutions are the rows that the rule cannot judge.
+
+    Raises:
+        InvalidSetting: One of the rule's settings is invalid.
+    """
+
+    def __init__(self, name: str, config: Config) -> None:
+        section = config.alarms[name]
+        terms = RuleTerms.from_name(name)
+        self.name = name
+        self.path = f"alarms.{name}"
+        self.graph = _parse_graph(name, config)
+        self.delay_ns = _parse_delay_ns(f"{self.path}.for", section.for_)
+        self.expiry_rule = _AlarmExpiryRule(self.path, section.max_age, terms, self.graph)
+        self.query = AlarmQuery(self.path, section, self.graph, config)
+        writer = StepWriter(self.query, terms, self.graph, self.delay_ns)
+        with blaming_setting(f"{self.path}.query"):
+            self.steps = {step: _load_update(text, config) for step, text in writer.write_steps().items()}
+            self.row_check = _load_update(writer.write_row_check(), config)
+
+
+class _AlarmExpiryRule(ExpiryRule):
+    """The expiry of one rule's cleared alarms."""
+
+    deletes_parts = False  # a key can be a blank node to which only its alarm refers
+
+    def __init__(self, path: str, max_age: str, terms: RuleTerms, graph: SourceGraph) -> None:
+        graph_name = str(graph) if isinstance(graph, NamedNode) else "default"
+        policy = RetentionConfig(time_property=str(CLEARED_AT), max_age=max_age, graphs=(graph_name,))
+        super().__init__(path, policy, Prologue())
+        self.subject_prefix = terms.alarm_prefix
+
+    def describe_reach(self) -> dict[str, object]:
+        return {"section": self.path, "max_age_ns": self.max_age_ns}
+
+    def is_within(self, reach: object) -> bool:
+        match reach:
+            case {"section": self.path, "max_age_ns": int(max_age_ns)}:
+                return max_age_ns <= self.max_age_ns
+        return False
+
+
+def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
+    """Return the settings of the named update that acknowledges an alarm of any rule. Only the first call counts."""
+    graphs: dict[SourceGraph, None] = {}
+    for name, section in config.alarms.items():
+        if section.is_enabled:
+            with contextlib.suppress(InvalidSetting):  # the check of the rule reports it
+                graphs[_parse_graph(name, config)] = None
+    operations = []
+    for graph in graphs:
+        acknowledgment = format_in_graph(graph, f"?alarm {SEEN_AT} ?now ; {SEEN_BY} ?me")
+        is_alarm = format_in_graph(graph, f"?alarm a {ALARM}")
+        is_seen = format_in_graph(graph, f"?alarm {SEEN_AT} ?earlier")
+        where = f"{is_alarm} FILTER NOT EXISTS {{ {is_seen} }} BIND(NOW() AS ?now)"
+        operation = f"INSERT {{ {acknowledgment} }} WHERE {{ {where} }}"
+        # With `sparql.union_default_graph`, the default graph also matches the other graphs' alarms, so it comes last.
+        operations.insert(0 if isinstance(graph, NamedNode) else len(operations), operation)
+    if not operations:
+        return NamedUpdateConfig()
+    return NamedUpdateConfig(update=" ;\n".join(operations), types={"alarm": "iri"}, caller="me")
+
+
+def _load_update(text: str, config: Config) -> TriggerUpdate:
+    return TriggerUpdate(Update(text), config, removes_own_solutions=True)
+
+
+def _parse_graph(name: str, config: Config) -> SourceGraph:
+    setting = f"alarms.{name}.graph"
+    text = config.alarms[name].graph
+    if text in {"", "default"}:
+        return DefaultGraph()
+    graph = parse_iri_setting(setting, text, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
+    if is_derived_graph(graph):
+        raise InvalidSetting(setting, f"the broker computes the content of {graph}; choose another graph")
+    return graph
+
+
+def _parse_delay_ns(setting: str, text: str) -> int:
+    delay_ns = parse_duration_ns(text) if text else 0
+    if delay_ns is None:
+        raise InvalidSetting(
+            setting, f'{text!r:.80} is not a duration of a fixed length; write it like "10m" or "PT10M"'
+        )
+    if delay_ns > _MAX_DELAY_DAYS * 86_400 * NS_PER_SECOND:
+        raise InvalidSetting(setting, f"the delay must be at most {_MAX_DELAY_DAYS} days")
+    return delay_ns

@@ -1,0 +1,220 @@
+"""The triggers of an alarm rule.
+
+Theory of operation. The state of a key is in the dataset, and each *step* between two states is a trigger::
+
+                 notice              raise            clear
+    no alarm  ---------->  pending  -------->  open  -------->  no alarm; the record remains until it expires
+              <----------
+                 forget
+
+A rule without a delay has no pending alarms, and raises an alarm in place of noticing it.
+
+Each step removes its own solution, so a restart or a takeover repeats nothing. The conditions of the steps exclude each
+other, so the order of the triggers does not matter. That order is lost when their initial results come from background
+evaluations, or when a run fails.
+
+With `time`, a reading counts until the next one. The reading that ends the condition therefore still raises the alarm
+if its time is after the delay, and then clears it. So a backlog raises the same alarms as readings that are on time.
+The clock ends the delay too, in case no further reading comes. It starts when the broker notices the row, and not at
+the row's time, because otherwise every short peak in a backlog would be overdue.
+
+The state is in triples whose subject is the alarm, because updates often replace all triples of a key. The one
+exception is `tw:openAlarm`, which no step relies on, and which a further step, *relink*, restores.
+"""
+
+from __future__ import annotations
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker import alarm_terms
+from triplewire.broker.alarm_terms import RuleTerms, get_graph_iri
+from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.spu.deadlines import NS_PER_SECOND
+
+from .query import AlarmQuery
+
+
+def format_in_graph(graph: SourceGraph, triples: str) -> str:
+    """Return triple patterns for a graph, in a form that suits both templates and WHERE clauses."""
+    return f"GRAPH {graph} {{ {triples} }}" if isinstance(graph, NamedNode) else f"{triples} ."
+
+
+class StepWriter:
+    """A writer of the SPARQL updates of one rule."""
+
+    def __init__(self, query: AlarmQuery, terms: RuleTerms, graph: SourceGraph, delay_ns: int) -> None:
+        self._query = query
+        self._terms = terms
+        self._graph = graph
+        self._delay_ns = delay_ns
+        self._alarm = query.create_variable("alarm")
+        self._since = query.create_variable("since")
+        self._noticed_at = query.create_variable("noticedAt")
+        self._first_value = query.create_variable("firstValue")
+
+    def write_steps(self) -> dict[str, str]:
+        """Return the update of each step, by the step's name."""
+        if self._delay_ns:
+            steps = {"notice": self._write_notice(), "raise": self._write_raise(), "forget": self._write_forget()}
+        else:
+            steps = {"raise": self._write_raise_without_delay()}
+        return steps | {"clear": self._write_clear(), "relink": self._write_relink()}
+
+    def write_row_check(self) -> str:
+        """Return an update that changes nothing, and whose solutions are the rows that the rule cannot judge."""
+        query = self._query
+        checks = [f"!isLITERAL({query.key})", f"IF({query.format_when()}, true, true)"]  # IF passes on an error
+        if until := query.format_until():
+            checks.append(f"IF({until}, true, true)")
+        if query.time:
+            checks.append(self._format_has_time())
+        return self._format_update(where=f"{query.format_rows()} FILTER(!COALESCE({' && '.join(checks)}, false))")
+
+    # --- steps --------------------------------------------------------------------------------------------------
+
+    def _write_notice(self) -> str:
+        return self._format_update(
+            insert=f"{self._format_pending_template(self._query.value)} {self._format_location()}",
+            where=f"{self._format_new_alarms()} BIND(NOW() AS {self._noticed_at})",
+        )
+
+    def _write_raise_without_delay(self) -> str:
+        return self._format_update(
+            insert=f"{self._format_alarm_template(self._query.value)} {self._format_location()}",
+            where=self._format_new_alarms(),
+        )
+
+    def _write_raise(self) -> str:
+        query = self._query
+        is_due = f"{query.format_when()} && {self._noticed_at} + {self._format_delay()} <= NOW()"
+        where = f"{self._format_pending_alarms()} {self._format_rows()} FILTER({is_due} || {self._format_has_lasted()})"
+        value = ""
+        if query.value:
+            # The value of a reading that has ended the condition would not explain the alarm.
+            value = query.create_variable("value")
+            is_met = f"COALESCE({query.format_when()}, false)"
+            where += f" BIND(IF({is_met}, {query.value}, {self._first_value}) AS {value})"
+        return self._format_update(
+            delete=self._format_pending_template(self._first_value),
+            insert=self._format_alarm_template(value),
+            where=where,
+        )
+
+    def _write_forget(self) -> str:
+        terms = self._terms
+        pending = self._format_state({terms.pending_for: self._query.key, terms.pending_since: self._since})
+        may_be_raised = f"{self._query.format_when()} || {self._format_has_lasted()}"
+        return self._format_update(
+            delete=self._format_pending_template(self._first_value),
+            where=f"{self._format_pending_alarms()} {self._format_no_row_meets(may_be_raised, pending)}",
+        )
+
+    def _write_clear(self) -> str:
+        query = self._query
+        is_normal = f"!{query.format_when()}"
+        if until := query.format_until():
+            # A row that meets both conditions would raise the next alarm at once.
+            is_normal = f"{until} && COALESCE({is_normal}, true)"
+        is_open = self._format_is_open()
+        is_seen = self._format_state({alarm_terms.SEEN_AT: query.create_variable("seenAt")})
+        now = query.create_variable("now")
+        return self._format_update(
+            delete=f"{is_open} {self._format_link()}",
+            insert=self._format_state({alarm_terms.CLEARED_AT: now}),
+            where=f"""
+                {{ {is_open} {self._format_rows()} }} UNION {{ {is_open} {is_seen} }}
+                {self._format_no_row_meets(f"!COALESCE({is_normal}, false)", is_open)}
+                BIND(NOW() AS {now})""",
+        )
+
+    def _write_relink(self) -> str:
+        link = self._format_link()
+        return self._format_update(insert=link, where=f"{self._format_is_open()} FILTER NOT EXISTS {{ {link} }}")
+
+    # --- patterns and expressions -------------------------------------------------------------------------------
+
+    def _format_rows(self) -> str:
+        return f"{{ {self._query.format_rows()} FILTER(!isLITERAL({self._query.key})) }}"
+
+    def _format_no_row_meets(self, condition: str, alarms: str) -> str:
+        """Return a MINUS that removes those `alarms` whose key has a row that meets a condition.
+
+        Inside NOT EXISTS, a query with LIMIT or with a computed key would not be incremental.
+        """
+        rows = f"{alarms} {self._format_rows()} FILTER({condition})"
+        return f"MINUS {{ SELECT {self._alarm} {{ {rows} }} }}"
+
+    def _format_new_alarms(self) -> str:
+        """Return a pattern for the rows that meet `when` although their key has no alarm, each with a new alarm."""
+        query = self._query
+        patterns = [self._format_rows(), f"FILTER{query.format_when()}"]
+        for state in (self._terms.open_for, self._terms.pending_for):
+            other_alarm = format_in_graph(self._graph, f"[] {state} {query.key}")
+            patterns.append(f"FILTER NOT EXISTS {{ {other_alarm} }}")
+        since = "NOW()"
+        if query.time:
+            since = f"IF(COALESCE({self._format_has_time()}, false), {query.time}, NOW())"
+        patterns.append(f"BIND({since} AS {self._since})")
+        patterns.append(f'BIND(IRI(CONCAT("{self._terms.alarm_prefix}", STRUUID())) AS {self._alarm})')
+        return " ".join(patterns)
+
+    def _format_pending_alarms(self) -> str:
+        first_value = self._format_state({self._terms.pending_value: self._first_value})
+        return f"{self._format_pending_template(value='')} OPTIONAL {{ {first_value} }}"
+
+    def _format_has_time(self) -> str:
+        return f"sameTerm(DATATYPE({self._query.time}), <{XSD}dateTime>)"
+
+    def _format_has_lasted(self) -> str:
+        """Return an expression that is true if the time of a row is after the delay of a pending alarm."""
+        time = self._query.time
+        return f"{self._since} + {self._format_delay()} <= {time}" if time else "false"
+
+    def _format_delay(self) -> str:
+        seconds, nanoseconds = divmod(self._delay_ns, NS_PER_SECOND)
+        return f'"PT{seconds}.{nanoseconds:09}S"^^<{XSD}dayTimeDuration>'
+
+    # --- triples ------------------------------------------------------------------------------------------------
+
+    def _format_state(self, objects_by_property: dict[NamedNode, str]) -> str:
+        """Return triples about the alarm, except for those whose object is an empty string."""
+        pairs = [f"{property_} {object_}" for property_, object_ in objects_by_property.items() if object_]
+        return format_in_graph(self._graph, f"{self._alarm} {' ; '.join(pairs)}")
+
+    def _format_is_open(self) -> str:
+        return self._format_state({self._terms.open_for: self._query.key})
+
+    def _format_link(self) -> str:
+        return format_in_graph(self._graph, f"{self._query.key} {alarm_terms.OPEN_ALARM} {self._alarm}")
+
+    def _format_location(self) -> str:
+        return format_in_graph(self._graph, f"{self._terms.rule} {alarm_terms.STORED_IN} {get_graph_iri(self._graph)}")
+
+    def _format_pending_template(self, value: str) -> str:
+        terms = self._terms
+        return self._format_state(
+            {
+                terms.pending_for: self._query.key,
+                terms.pending_since: self._since,
+                terms.noticed_at: self._noticed_at,
+                terms.pending_value: value,
+            }
+        )
+
+    def _format_alarm_template(self, value: str) -> str:
+        record = self._format_state(
+            {
+                NamedNode(f"{RDF}type"): str(alarm_terms.ALARM),
+                alarm_terms.RULE: str(self._terms.rule),
+                alarm_terms.ABOUT: self._query.key,
+                alarm_terms.SINCE: self._since,
+                alarm_terms.VALUE: value,
+            }
+        )
+        return f"{record} {self._format_is_open()} {self._format_link()}"
+
+    def _format_update(self, *, delete: str = "", insert: str = "", where: str) -> str:
+        query = self._query
+        templates = f"DELETE {{ {delete} }} INSERT {{ {insert} }}"
+        return f"{query.base_declaration} {templates} {query.using_clauses} WHERE {{ {where} }}"

@@ -1,0 +1,79 @@
+"""The changes to stored alarms that follow from an edited or removed rule.
+
+They are computed from the dataset and the present rules alone. So a start, a reload and a takeover need no earlier
+settings, and a change that has failed is simply computed again.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.alarm_terms import CLEARED_AT, OPEN_ALARM, RULE, STORED_IN, RuleTerms, get_graph_iri
+from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.model import QuadMatcher
+from triplewire.broker.sparql.now import format_date_time
+from triplewire.broker.values.namespaces import XSD
+
+from .rule import AlarmRule
+
+
+class QuadChanges(NamedTuple):
+    """The quads to delete, and those to insert afterwards."""
+
+    deleted: list[Quad]
+    inserted: list[Quad]
+
+
+class StoredAlarms:
+    """A view of the alarms that the rule `name` has stored in a graph. It is valid while the store lock is held."""
+
+    def __init__(self, name: str, graph: SourceGraph, match_quads: QuadMatcher) -> None:
+        self._terms = RuleTerms.from_name(name)
+        self._graph = graph
+        self._match_quads = match_quads
+
+    def count_open_alarms(self) -> int:
+        """Return the number of alarms that have not cleared."""
+        return len(self._list_alarms(self._terms.open_for))
+
+    def plan_removal(self, now_ns: int) -> QuadChanges:
+        """Return the changes that clear the open alarms and delete the pending ones. Cleared alarms stay."""
+        now = Literal(format_date_time(now_ns), datatype=NamedNode(f"{XSD}dateTime"))
+        changes = QuadChanges(self._list_pending_quads(), [])
+        for alarm in self._list_alarms(self._terms.open_for):
+            changes.deleted.extend(self._match(alarm, self._terms.open_for, None))
+            changes.deleted.extend(self._match(None, OPEN_ALARM, alarm))
+            changes.inserted.append(Quad(alarm, CLEARED_AT, now, self._graph))
+        return changes
+
+    def plan_edit(self, rule: AlarmRule) -> QuadChanges:
+        """Return the changes that move the alarms to the rule's graph, and delete pending ones if it has no delay."""
+        changes = QuadChanges([] if rule.delay_ns else self._list_pending_quads(), [])
+        if rule.graph == self._graph:
+            return changes
+        moved_quads = self._list_pending_quads() if rule.delay_ns else []
+        for alarm in self._list_alarms(RULE, self._terms.rule):
+            moved_quads += self._match(alarm, None, None)
+            moved_quads += self._match(None, OPEN_ALARM, alarm)
+        changes.deleted.extend([*moved_quads, self._build_location(self._graph)])
+        changes.inserted.extend(Quad(quad.subject, quad.predicate, quad.object, rule.graph) for quad in moved_quads)
+        changes.inserted.append(self._build_location(rule.graph))
+        return changes
+
+    def _build_location(self, graph: SourceGraph) -> Quad:
+        return Quad(self._terms.rule, STORED_IN, get_graph_iri(graph), graph)
+
+    def _list_pending_quads(self) -> list[Quad]:
+        alarms = self._list_alarms(self._terms.pending_for)
+        return [quad for alarm in alarms for quad in self._match(alarm, None, None)]
+
+    def _list_alarms(self, property_: NamedNode, object_: NamedNode | None = None) -> list[NamedNode]:
+        # A client that may only append could give any subject this property, to have that subject deleted.
+        subjects = (quad.subject for quad in self._match(None, property_, object_))
+        prefix = self._terms.alarm_prefix
+        return [subject for subject in subjects if isinstance(subject, NamedNode) and subject.value.startswith(prefix)]
+
+    def _match(self, subject: Any, property_: NamedNode | None, object_: Any) -> list[Quad]:
+        return list(self._match_quads(subject, property_, object_, self._graph))
