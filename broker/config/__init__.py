@@ -52,6 +52,7 @@ from .sources import (
     read_settings_from_environment,
     read_settings_from_file,
 )
+from .summaries import SummaryConfig
 from .validation import ValidationConfig
 
 __all__ = [
@@ -78,6 +79,7 @@ __all__ = [
     "StoreConfig",
     "StreamConfig",
     "StreamGateConfig",
+    "SummaryConfig",
     "TlsConfig",
     "TracingConfig",
     "TrackerConfig",

@@ -44,6 +44,7 @@ def check_config(config: Config) -> None:
         _check_automation,
         _check_validation,
         _check_histories,
+        _check_summaries,
         lambda config: check_map(config.map),
         _check_follower,
         _check_server_urls,
@@ -117,6 +118,18 @@ def _check_validation(config: Config) -> None:
         raise InvalidSetting("validation.refuse", "there are no shapes to check updates against; set validation.shapes")
     if validation.shapes and not validation.graphs:
         raise InvalidSetting("validation.graphs", 'list at least one graph, such as "default"')
+
+
+def _check_summaries(config: Config) -> None:
+    for name, summary in config.summaries.items():
+        if not summary.is_enabled:
+            continue
+        path = f"summaries.{name}"
+        _check_name_in_url(name, path)
+        if not summary.query:
+            raise InvalidSetting(path, "set query")
+        if config.store.query_endpoint:
+            raise InvalidSetting(path, "requires the embedded store; remove this setting or store.query_endpoint")
 
 
 def _check_histories(config: Config) -> None:

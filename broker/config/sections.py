@@ -13,6 +13,7 @@ from .map_background import MapConfig
 from .named_updates import NamedUpdateConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, Port, PositiveInt, UrlPath, between, one_of
+from .summaries import SummaryConfig
 from .validation import ValidationConfig
 
 
@@ -392,6 +393,7 @@ class Config:
     triggers: dict[str, TriggerConfig] = field(default_factory=dict)
     retention: dict[str, RetentionConfig] = field(default_factory=dict)
     history: dict[str, HistoryConfig] = field(default_factory=dict)
+    summaries: dict[str, SummaryConfig] = field(default_factory=dict)
     map: MapConfig = field(default_factory=MapConfig)
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)

@@ -29,6 +29,7 @@ log = logging.getLogger("triplewire.broker.app")
 
 _POLL_INTERVAL_S = 0.05
 _SAVE_INTERVAL_S = 1.0
+_MAX_FOLLOWING_S = 10.0  # for which a slow summary can prolong the hold
 _LEAD_NS = 2 * NS_PER_SECOND  # how far the saved time is ahead: enough for the next save to finish
 
 
@@ -69,7 +70,7 @@ class CatchUp:
             self._save = create_clock_saver(self._saved_clock, context.config, context.replication.cluster)
         try:
             async with (
-                context.supervisor.running("waiting for the inputs", self._wait_for_inputs),
+                context.supervisor.running("waiting for the inputs", self._catch_up),
                 context.supervisor.repeating("saving the time of the triggers", _SAVE_INTERVAL_S, self._save_if_active),
             ):
                 yield
@@ -85,15 +86,24 @@ class CatchUp:
             await save()
 
     async def _wait_for_inputs(self) -> None:
-        if self._hold.held_time is None:
-            return
         limit_s = self._context.config.connectors.catch_up_s
         try:
             async with asyncio.timeout(limit_s):
                 while not all(part.has_caught_up() for part in self._applier.parts):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_S)
         except TimeoutError:
-            log.warning("time takes effect before all inputs have caught up (connectors.catch_up_s = %g)", limit_s)
+            if self._hold.held_time is not None:
+                log.warning("time takes effect before all inputs have caught up (connectors.catch_up_s = %g)", limit_s)
+
+    async def _catch_up(self) -> None:
+        if _waits_for_inputs(self._applier.settings.config):
+            await self._wait_for_inputs()
+        # Before the hold ends, or the delay of an alarm could pass on a summary from before the stop.
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_MAX_FOLLOWING_S):
+                await asyncio.gather(*(part.follow_inputs() for part in self._applier.parts))
+        if self._hold.held_time is None:
+            return
         self._hold.end()
         if self._save is not None:  # otherwise the broker is stopping
             # The held deadlines are about to pass, and a kill must not bring back the time before them.

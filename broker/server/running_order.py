@@ -9,13 +9,14 @@ A start, and a takeover on Kafka:
 2. The parts start.
 3. The own subscribers get their initial results, and the triggers run for their solutions.
 4. Updates are admitted.
-5. The inputs catch up. Only then does the passing of time affect the own subscribers and retention (`catch_up.py`).
+5. The inputs catch up. Then the summaries run, and only then does the passing of time affect the own subscribers and
+   retention (`catch_up.py`).
 
 The end of a term on Kafka comes without warning. Updates are refused at that moment, and then the parts stop.
 
 An orderly stop:
 
-1. The inputs and the publishers of streams end, and the streams store the events that they have accepted.
+1. The summaries, the inputs and the publishers of streams end, and the streams store their accepted events.
 2. Updates are refused, and the clock no longer causes any.
 3. The accepted updates are applied, and the triggers run for them.
 4. The streams get their last events, and close. Those that store their events write once more, so step 3 is repeated.

@@ -40,8 +40,8 @@ _LABELS_BY_KEY = {
 def reload(url: str, access: CredentialAndTlsOptions, *, is_dry_run: bool, is_confirmed: bool) -> None:
     """Make a running broker read its settings again, and print what has changed.
 
-    Inputs, outputs, triggers, named updates, retention, rules, shapes and histories change in place, and clients stay
-    connected. If anything is invalid, nothing changes, and the exit status is 1.
+    Inputs, outputs, alarms, triggers, named updates, retention, rules, shapes, histories and summaries change in place,
+    and clients stay connected. If anything is invalid, nothing changes, and the exit status is 1.
 
     With authentication, give --data or an administrator's identity. Without it, run this on the broker's machine.
     """

@@ -27,8 +27,10 @@ _STATES = ("ok", "degraded", "stuck")
 _SECTION_KINDS = (
     ("input", "inputs", ("taken", "waiting", "set_aside", "lost")),
     ("output", "outputs", ("sent", "waiting", "set_aside")),
+    ("alarm", "alarms", ("runs", "failures")),
     ("trigger", "triggers", ("runs", "failures")),
     ("history", "history", ("recorded", "skipped")),
+    ("summary", "summaries", ("runs", "failures")),
 )
 
 

@@ -36,6 +36,7 @@ def list_kinds():
         *(("history", source) for source in ("local", "replicated")),
         *(("relay link", node) for node in ("relay", "broker")),
         ("store", "remote"),
+        ("summary", "history"),
     ]
 
 

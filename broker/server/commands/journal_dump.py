@@ -93,7 +93,9 @@ def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
 )
 @click.option("--until", metavar="TIME", callback=_parse_time_ms, help="End at a time, or so long ago.")
 @click.option(
-    "--client", metavar="NAME", help="Only the updates of this client, 'the owner', inputs.NAME or triggers.NAME."
+    "--client",
+    metavar="NAME",
+    help="Only the updates of this client, 'the owner', or a section such as inputs.NAME or alarms.NAME.",
 )
 @click.option("--subject", metavar="IRI", help="Only the quads with this subject, which can be a prefixed name.")
 @_format_option

@@ -124,6 +124,9 @@ class Part(abc.ABC, Generic[_Sections]):
         """Check whether the part has submitted the updates that were waiting elsewhere when it began to run."""
         return True
 
+    async def follow_inputs(self) -> None:
+        """Begin the work that needs current data, and wait for its first results. `catch_up.py` may cancel the wait."""
+
     def status(self) -> Status:
         """Return the part's counters and problems. This is called every second, and must not block."""
         return Status()

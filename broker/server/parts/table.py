@@ -13,6 +13,7 @@ from .histories import HistoriesPart
 from .named_updates import NamedUpdatesPart
 from .part import Part
 from .prefixes import PrefixesPart
+from .summaries import SummariesPart
 
 # Each phase visits the parts in this order. Insert a new part before the derivers if its commit can fail, and
 # otherwise before the connectors.
@@ -22,6 +23,7 @@ PARTS: tuple[type[Part[Any]], ...] = (
     DeriversPart,  # its write cannot be undone
     AutomationPart,  # its triggers run on the new derived graphs
     NamedUpdatesPart,
+    SummariesPart,
     ConnectorsPart,  # last, so that inputs pause only after the others' slow work
 )
 

@@ -15,12 +15,12 @@ from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
 SHIPPED = ROOT / "conf" / "broker.toml"
-NAMED_SECTION_KINDS = ("outputs", "inputs", "updates", "triggers", "retention", "history")
+NAMED_SECTION_KINDS = ("outputs", "inputs", "updates", "alarms", "triggers", "retention", "history", "summaries")
 
 
 def listed(value):
     if isinstance(value, dict):
-        return {key: listed(part) for key, part in value.items()}
+        return {key.removesuffix("_"): listed(part) for key, part in value.items()}
     return list(value) if isinstance(value, tuple) else value
 
 

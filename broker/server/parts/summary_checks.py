@@ -1,0 +1,60 @@
+"""The checks of the summaries' queries, and of the alarm rules that read their graphs. They need no data."""
+
+from __future__ import annotations
+
+from triplewire.broker.config import Config
+from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.parser import ParsedSparql, parse_query
+from triplewire.broker.sparql.prologue import Prologue
+
+from .summary_job import GRAPH_PREFIX
+
+
+def check_summary(name: str, config: Config) -> None:
+    """Raise `InvalidSetting` unless the summary has a CONSTRUCT that the broker can run, without blank nodes."""
+    from triplewire.gates.history.sparql.checking import check_query
+
+    setting = f"summaries.{name}.query"
+    sparql = config.summaries[name].query
+    try:
+        check_query(sparql, config)
+        template = _parse(sparql, config).syntax_tree.construct_template
+    except SparqlSyntaxError as error:
+        raise InvalidSetting(setting, error.reason or error.description, error.line or 1) from error
+    except RequestError as error:
+        raise InvalidSetting(setting, error.description) from error
+    if template is None:
+        raise InvalidSetting(setting, "write a CONSTRUCT query, whose triples become the summary's graph")
+    for block in template.elements:
+        if isinstance(block, tree.TriplesBlock) and any(map(_has_blank_node, block.triple_patterns)):
+            raise InvalidSetting(
+                setting,
+                "the template has a blank node, which would be a new one after each run; "
+                'build an IRI instead, as with BIND(IRI(CONCAT(STR(?key), "/recent")) AS ?node)',
+            )
+
+
+def describe_missing_summaries(config: Config) -> list[str]:
+    """Return a warning for each alarm rule that reads the graph of a summary which the settings lack."""
+    graphs = {f"<{GRAPH_PREFIX}{name}>" for name, summary in config.summaries.items() if summary.is_enabled}
+    graphs.add(f"<{GRAPH_PREFIX}>")  # the declaration of a prefix
+    warnings = []
+    for name, alarm in config.alarms.items():
+        try:
+            tokens = _parse(alarm.query, config).normalized_token_texts
+        except RequestError:  # the rule's own check reports that
+            continue
+        missing = {token for token in tokens if token.startswith(f"<{GRAPH_PREFIX}")} - graphs
+        warnings += [f"alarms.{name}.query reads {graph}, but there is no such summary" for graph in sorted(missing)]
+    return warnings
+
+
+def _parse(sparql: str, config: Config) -> ParsedSparql[tree.Select]:
+    check_query_limits(sparql, config.limits)
+    return parse_query(sparql, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
+
+
+def _has_blank_node(triple: tree.Triple) -> bool:
+    return any(isinstance(term, str) and term.startswith("_:") for term in triple)
