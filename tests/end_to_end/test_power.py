@@ -18,7 +18,7 @@ from triplewire.broker.journal.record import decode_record
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import SegmentReader, list_segment_start_sequences, segment_path
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 WRITERS = 3
 
@@ -84,6 +84,7 @@ def parse_number(text):
     return int(text.partition("urn:n")[2].partition(">")[0])
 
 
+@pytest.mark.quick
 def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_fsynced(tmp_path):
     power, acknowledged = write_and_kill(tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000")
     data = tmp_path / "one" / "data"
@@ -92,7 +93,8 @@ def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_
     for first in list_segment_start_sequences(data):
         path = segment_path(data, first)
         syncs = [(at, size) for at, synced, size, _ in power.syncs() if synced == str(path)]
-        name_synced_at = min(at for at, _, _, names in power.syncs() if names and path.name in names)
+        name_syncs = [at for at, _, _, names in power.syncs() if names and path.name in names]
+        name_synced_at = min(name_syncs, default=float("inf"))  # the kill may interrupt the creation of a segment
         reader = SegmentReader(path)
         for frame in reader.iter_record_frames():
             end = reader.offset

@@ -259,6 +259,18 @@ def test_sync_is_due_at_once_after_the_interval_or_never_as_the_fsync_setting_sa
     journal.close()
 
 
+def test_record_that_is_appended_during_an_fsync_needs_another_sync(tmp_path, monkeypatch):
+    journal = Journal.open(tmp_path, JournalConfig(fsync="always"))
+    record(journal, [replacement(1)])
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fsync", lambda _: record(journal, [replacement(2)]))
+        journal.sync()
+    assert journal.is_sync_due(0)
+    journal.sync()
+    assert not journal.is_sync_due(0)
+    journal.close()
+
+
 def test_failed_sync_blocks_further_appends(journal, monkeypatch):
     """The kernel reports an fsync error only once, so it is unknown what was lost."""
     record(journal, [replacement(1)])
