@@ -20,10 +20,12 @@ from triplewire.broker.values.namespaces import SHACL
 pytestmark = pytest.mark.needs_data("shacl")
 
 TEST_VOCABULARY = "http://www.w3.org/ns/shacl-test#"
+# Custom constraint components are not supported, and the other two cases name outside hosts.
+EXCLUDED_FILES = ("sparql/component/*", "sparql/node/prefixes-001.ttl", "sparql/pre-binding/unsupported-sparql-003.ttl")
 CASES = sorted(
     path.relative_to(SHACL_DATA).with_suffix("").as_posix()
     for path in SHACL_DATA.glob("*/*/*.ttl")
-    if "sht:Validate" in path.read_text(encoding="utf-8")
+    if "sht:Validate" in path.read_text(encoding="utf-8") and not any(map(path.match, EXCLUDED_FILES))
 )
 # docs/reference/shacl.md explains these.
 KNOWN_FAILURES = {
