@@ -7,7 +7,7 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo test test-all interop soak check lint format types typing-links bench figures reference docs lock clean
+.PHONY: run demo test test-middle test-all interop soak check lint format types typing-links bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
 	$(BIN)/triplewire serve --allow-origin local
@@ -15,15 +15,20 @@ run: $(VENV)/run.ok           ## start a broker that other sites' web pages cann
 demo: $(VENV)/run.ok          ## a bike-share network on generated data
 	$(BIN)/triplewire demo
 
-PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
+PYTEST_ALL = $(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
 
 test: $(VENV)/dev.ok typing-links  ## the quick tests
 	$(PYTEST) -m "not slow and not interop and not soak"
 
 # The slow tests wait more, for kills and for Kafka, so they get another worker.
-test-all: WORKERS = 4
-test-all: $(VENV)/dev.ok typing-links  ## also the slow tests: processes, kills, Spark, Kafka, the browser
-	$(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
+test-middle test-all: WORKERS = 4
+
+test-middle: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs: those marked `promise`, and the cheap ones
+	$(PYTEST_ALL) --middle-tier
+
+test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/10 runs the third of ten parts
+	$(PYTEST_ALL) $(if $(PART),--part=$(PART))
 
 interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
 	$(PYTEST) --timeout 600 -m interop
@@ -31,7 +36,7 @@ interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
 soak: $(VENV)/dev.ok typing-links  ## random search, fuzzing and endurance; gates nothing
 	$(PYTEST) --hypothesis-profile=soak --timeout 3600 -m "(soak or hypothesis) and not interop"
 
-check: lint types test        ## what lands must pass
+check: lint types test        ## run this before each commit
 
 lint: $(VENV)/dev.ok
 	$(BIN)/ruff check .

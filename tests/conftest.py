@@ -15,9 +15,11 @@ import httpx._transports.default
 import pytest
 from hypothesis import settings
 from support import mistakes, selection
+from support.durations import DURATIONS_PATH, DurationRecorder
 from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
+from support.subsets import MiddleTier, Part
 
 # `--hypothesis-profile=full` is read after this.
 settings.load_profile("quick")
@@ -172,9 +174,22 @@ def pytest_make_collect_report(collector):
     return report
 
 
+def pytest_addoption(parser):
+    """Declare the options that use or record the durations of slow tests."""
+    parser.addoption("--middle-tier", action="store_true", help="run the slow tests that are cheap or marked `promise`")
+    parser.addoption("--part", metavar="NUMBER/COUNT", help="run one of several parts of about the same duration")
+    parser.addoption("--record-durations", action="store_true", help=f"update {DURATIONS_PATH} from this run")
+
+
 @pytest.hookimpl(trylast=True)  # after Hypothesis has loaded the profile
 def pytest_configure(config):
-    """Declare the marks of quick tests, and make the seeded profiles try the same examples, whichever tests run."""
+    """Apply the options, declare the marks of quick tests, and make seeded profiles always try the same examples."""
+    if config.option.middle_tier:
+        config.pluginmanager.register(MiddleTier(config.rootpath))
+    if config.option.part:
+        config.pluginmanager.register(Part(config.rootpath, config.option.part))
+    if config.option.record_durations:
+        config.pluginmanager.register(DurationRecorder(config))
     for description in selection.MARKS:
         config.addinivalue_line("markers", description)
     if settings.default.derandomize:

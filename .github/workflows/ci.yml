@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -11,6 +14,7 @@ permissions:
 jobs:
   check:
     name: Python ${{ matrix.python }}
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 45
     strategy:
@@ -25,27 +29,35 @@ jobs:
       - uses: actions/checkout@v4
         with:
           path: triplewire
-      - name: Fetch the W3C's SPARQL and RDF tests
+      - uses: ./triplewire/.github/actions/prepare
+      - run: triplewire/.ci/run
+
+  test-all:
+    name: All tests, part ${{ matrix.part }}
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]
+    container:
+      image: python:3.11-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          path: triplewire
+      - uses: ./triplewire/.github/actions/prepare
+      - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v4
         with:
-          repository: w3c/rdf-tests
-          path: rdf-tests
-          sparse-checkout: |
-            sparql
-            rdf/rdf12
-      - name: Fetch the W3C's SHACL tests
-        uses: actions/checkout@v4
-        with:
-          repository: w3c/data-shapes
-          path: data-shapes
-          sparse-checkout: data-shapes-test-suite/tests
-      - name: Check
-        env:
-          # The JSAP files must be collected by hand, so their tests are reported as not run.
-          TRIPLEWIRE_OPTIONAL_TEST_DATA: jsap
+          ref: ab52e41bcb6b049e2979dbacb49a27735c69aa19 # 0.6.0
+          path: release
+      - name: Install the last release
+        working-directory: release
         run: |
-          mkdir -p test-data/w3c12
-          ln -s "$PWD/rdf-tests/sparql" test-data/w3c
-          ln -s "$PWD/rdf-tests/sparql/sparql12" "$PWD/rdf-tests/rdf/rdf12" test-data/w3c12
-          ln -s "$PWD/data-shapes/data-shapes-test-suite/tests" test-data/shacl
-          TRIPLEWIRE_TEST_DATA="$PWD/test-data" triplewire/.ci/run
+          python -m venv .venv
+          .venv/bin/pip install --quiet --constraint requirements.lock '.[kafka,mqtt]'
+          echo "TRIPLEWIRE_OLDER_BROKER=$PWD/.venv/bin/triplewire" >> "$GITHUB_ENV"
+      - run: triplewire/.ci/run test-all PART=${{ matrix.part }}/${{ strategy.job-total }}

@@ -1,4 +1,4 @@
-"""The rules that decide which tests are `slow`, and so are left to `make test-all`."""
+"""The rules that decide which tests are `slow`, and so are left out of `make test`."""
 
 from __future__ import annotations
 
