@@ -150,3 +150,14 @@ def accept_invitation(page, link):
     page.goto(link)
     page.locator(".invitation").get_by_role("button", name="Log in", exact=True).click()
     expect(page.locator("#user")).to_be_visible()
+
+
+def alarm_rows(page):
+    """Locate the rendered rows of the Alarms view."""
+    return page.locator(".alarms-view tbody tr:not(.gap, .removed):visible")
+
+
+def acknowledge(page, name):
+    """Acknowledge the alarm whose row in the Alarms view contains `name`."""
+    click_button(alarm_rows(page).filter(has_text=name), "Acknowledge")
+    click_button(page.get_by_role("dialog"), "Confirm")

@@ -1,36 +1,52 @@
-"""The caretaker of the manual's alarm recipe, who may use one button of a dashboard and change nothing else."""
+"""A caretaker who may use one button of a dashboard and change nothing else."""
 
 from __future__ import annotations
-
-import json
-from pathlib import Path
 
 import pytest
 from browser.actions import accept_invitation, click_button
 from browser.audit import find_violations
 from browser.dashboards import build_storing_update, table_rows
 from playwright.sync_api import expect
-from support.book_blocks import parse_fenced_blocks
 from support.secured import SecuredBroker
 
 pytestmark = pytest.mark.slow
-BLOCKS = parse_fenced_blocks((Path(__file__).parents[2] / "docs" / "use" / "alarms.md").read_text(encoding="utf-8"))
-PREFIX = '[sparql.prefixes]\nb = "http://building.example/"\n'
+SETTINGS = """
+[sparql.prefixes]
+b = "http://building.example/"
+
+[updates.acknowledge]
+update = '''
+INSERT { ?alarm b:seenAt ?now ; b:seenBy ?me }
+WHERE { ?alarm a b:Alarm FILTER NOT EXISTS { ?alarm b:seenAt ?earlier } BIND(NOW() AS ?now) }'''
+types = {alarm = "iri"}
+caller = "me"
+"""
+PERMISSIONS = """
+[clients.caretaker]
+scopes = ["query", "subscribe"]
+read = ["*"]
+run = ["acknowledge"]
+
+[groups.viewer]
+read = ["*"]
+run = ["acknowledge"]
+"""
+TILE = {
+    "title": "Alarms to acknowledge",
+    "sparql": "SELECT ?alarm ?sensor { ?alarm b:of ?sensor FILTER NOT EXISTS { ?alarm b:seenAt ?at } }",
+    "options": {"hiddenColumns": "alarm"},
+    "action": {"title": "Acknowledge", "run": "acknowledge"},
+}
 ALARMS = "INSERT DATA { <urn:a1> a b:Alarm ; b:of <urn:attic> . <urn:a2> a b:Alarm ; b:of <urn:cellar> . "
 ALARMS += "<urn:a3> a b:Alarm ; b:of <urn:hall> }"
 EVERYTHING = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 
 
-def find_block(part):
-    return next(block.text for block in BLOCKS if part in block.text)
-
-
 @pytest.fixture
 def site(tmp_path):
-    (tmp_path / "broker.toml").write_text(PREFIX + find_block("[updates.acknowledge]"))
-    permissions = find_block("[clients.caretaker]")
-    with SecuredBroker(tmp_path, permissions=permissions, config=tmp_path / "broker.toml") as broker:
-        dashboard = json.loads(find_block('"Alarms to acknowledge"'))
+    (tmp_path / "broker.toml").write_text(SETTINGS)
+    with SecuredBroker(tmp_path, permissions=PERMISSIONS, config=tmp_path / "broker.toml") as broker:
+        dashboard = {"title": "Alarms", "tiles": [TILE]}
         for update in (ALARMS, build_storing_update("alarms", dashboard)):
             broker.update(update, broker.owner_headers()).raise_for_status()
         yield broker

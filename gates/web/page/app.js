@@ -1,7 +1,8 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
+import { AlarmsView } from "./alarms/alarms_view.js";
 import { refreshPrefixes } from "./api/prefixes.js";
-import { hasOwnStreams, isValidationEnabled } from "./api/settings.js";
+import { hasAlarms, hasOwnStreams, isValidationEnabled } from "./api/settings.js";
 import { pollHealth } from "./shell/health.js";
 import { logInAtStart } from "./shell/login_start.js";
 import { installUserFrame } from "./shell/user_frame.js";
@@ -41,6 +42,7 @@ const views = [
   dataView,
   new QueryView(),
   dashboardsView,
+  ...(hasAlarms ? [new AlarmsView()] : []),
   updateView,
   ...(isValidationEnabled ? [new ValidationView()] : []),
   createOperationsView(),

@@ -129,7 +129,7 @@ class RowAction {
 }
 
 /** Buttons that run a named update of the broker. The text of a request is the JSON of its values. */
-class NamedRowAction extends RowAction {
+export class NamedRowAction extends RowAction {
   constructor(definition, results, getSelection) {
     super(definition, results, getSelection);
     this.name = definition.action.run;

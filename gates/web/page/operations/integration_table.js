@@ -1,4 +1,4 @@
-// The table of a broker's inputs, outputs, triggers, retention policies and histories, as /health reports them.
+// The table of a broker's inputs, outputs, alarm rules and other parts that process data, as /health reports them.
 
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
@@ -22,7 +22,9 @@ const READERS = {
     failed: entry.set_aside,
     lastFailure: entry.last_set_aside,
   }),
+  alarms: entry => ({ type: "Alarm rule", processed: entry.runs, failed: entry.failures }),
   triggers: entry => ({ type: "Trigger", processed: entry.runs, failed: entry.failures }),
+  summaries: entry => ({ type: "Summary", processed: entry.runs, failed: entry.failures }),
   retention: entry => ({ type: "Retention", processed: entry.expired, failed: entry.failures }),
   history: entry => ({
     type: "History",
@@ -61,14 +63,16 @@ types = {sensor = "iri", t = "xsd:decimal"}
 url = "http://localhost:5000/hot"
 query = "SELECT * { ?sensor <urn:t> ?t FILTER(?t > 30) }"
 
-# Apply an update whenever its WHERE clause has a new solution.
-[triggers.alarm]
-update = """
-INSERT { ?sensor a <urn:Overheated> }
-WHERE { ?sensor <urn:t> ?t FILTER(?t > 30) }"""`;
+# Raise an alarm for a sensor that stays too warm for ten minutes.
+[alarms.too_warm]
+query = "SELECT * { ?sensor <urn:t> ?t ; <urn:at> ?at }"
+key = "sensor"
+when = "?t > 30"
+for = "PT10M"
+time = "at"`;
 
 export function createIntegrationTable() {
-  const title = "Inputs, outputs and triggers";
+  const title = "Inputs, outputs and automation";
   const showExample = () =>
     showDialog(
       title,

@@ -11,7 +11,7 @@ import { REPEAT_INTERVAL_S } from "./repeated_query.js";
 const BADGES = {
   running: ["Running…", ""],
   live: ["Live", "success"],
-  repeated: [`Every ${REPEAT_INTERVAL_S} s`, "success"],
+  repeated: [`Every ${REPEAT_INTERVAL_S} s`, ""],
   behind: ["Behind", "warning"],
   interrupted: ["Reconnecting", "warning"],
   stopped: ["Stopped", ""],

@@ -34,6 +34,7 @@ export class TileColumns {
    * @param isNarrow Whether to show times as their age, which is shorter.
    */
   fit(variables, entries, isNarrow) {
+    if (isNarrow !== this.showsAges) this.lengthsByName.clear(); // ages need less room than times
     this.showsAges = isNarrow;
     const rows = entries.slice(-MAX_SAMPLED_ROWS).map(({ row }) => row);
     const { numbers, values } = classifyColumns(variables, rows);

@@ -1,0 +1,168 @@
+"""The Alarms view, and the alarm rules in Operations."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import httpx
+import pytest
+from browser.actions import accept_invitation, acknowledge, alarm_rows, post_update, select_tab
+from browser.audit import audit_on_desktop_and_phone
+from playwright.sync_api import expect
+from support.pages import open_page
+from support.reloading import ReloadableBroker, write_settings
+from support.secured import SecuredBroker
+
+from triplewire.gates.web.assets import load_page_assets
+
+pytestmark = pytest.mark.slow
+RULE = {"query": "SELECT * { ?room <urn:t> ?t }", "key": "room", "when": "?t > 25", "value": "t"}
+PERMISSIONS = """
+[groups.viewer]
+read = ["urn:east"]
+
+[groups.editor]
+read = ["*"]
+write = ["urn:east"]
+"""
+
+
+@pytest.fixture
+def site(tmp_path):
+    broker = ReloadableBroker(tmp_path / "broker.toml", "--allow-origin=local", alarms={"too_warm": RULE})
+    yield broker
+    assert broker.running.stop() == 0
+
+
+def format_time(minutes_ago):
+    return f'"{(datetime.now(UTC) - timedelta(minutes=minutes_ago)).isoformat()}"^^xsd:dateTime'
+
+
+def describe_alarm(name, minutes_ago, *, rule="too_warm", value=None, is_open=True, seen_by=None):
+    """Return the triples of an alarm about a resource with the label `name`."""
+    key = f"<urn:key:{name.replace(' ', '')}>"
+    alarm = f"<urn:triplewire:alarms:{rule}:{minutes_ago}>"
+    triples = [
+        f'{key} rdfs:label "{name}"',
+        f"{alarm} a tw:Alarm ; tw:rule <urn:triplewire:alarms:{rule}> ; tw:about {key}",
+        f"{alarm} tw:since {format_time(minutes_ago)}",
+        f"{key} tw:openAlarm {alarm}" if is_open else f"{alarm} tw:clearedAt {format_time(minutes_ago * 0.8)}",
+    ]
+    if value is not None:
+        triples.append(f"{alarm} tw:value {value}")
+    if seen_by:
+        triples.append(f"{alarm} tw:seenAt {format_time(minutes_ago * 0.9)}")
+        triples.append(f"{alarm} tw:seenBy <urn:triplewire:user:person:{seen_by}>")
+    return " . ".join(triples)
+
+
+def insert_alarms(broker, alarms):
+    post_update(broker, f"PREFIX tw: <urn:triplewire:> INSERT DATA {{ {' . '.join(alarms)} }}")
+
+
+def rows_with_button(page):
+    return alarm_rows(page).filter(has=page.get_by_role("button", name="Acknowledge"))
+
+
+@pytest.mark.quick
+def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
+    with open_page(browser, site.http, "alarms") as page:
+        expect(page.get_by_role("heading", name="No alarms")).to_be_visible()
+        post_update(site, 'INSERT DATA { :r1 <urn:t> 26.5 ; rdfs:label "<b>Attic" }')
+        expect(alarm_rows(page).locator("td")).to_contain_text(["<b>Attic", "Open", "too_warm", "26.5"])
+        post_update(site, "INSERT DATA { :hall <urn:t> 30 }")
+        expect(rows_with_button(page)).to_contain_text(["hall", "Attic"])
+        post_update(site, "COPY DEFAULT TO :backup")  # whose alarms must not appear
+        acknowledge(page, "Attic")
+        expect(rows_with_button(page)).to_have_count(1)
+        post_update(site, "DELETE DATA { :hall <urn:t> 30 } ; INSERT DATA { :hall <urn:t> 20 }")
+        expect(alarm_rows(page)).to_contain_text(["AtticOpen", "hallCleared"])
+        expect(page.locator("#open-alarms")).to_have_text("1 open")
+        acknowledge(page, "hall")
+        expect(rows_with_button(page)).to_have_count(0)
+        select_tab(page, "Operations")
+        expect(page.get_by_role("row", name="too_warm Alarm rule OK")).to_be_visible()
+
+
+def test_tab_exists_while_the_settings_have_a_rule(site, browser):
+    with open_page(browser, site.http) as page:
+        for rules in ({}, {"other": RULE}):
+            site.reload("--yes", alarms=rules)
+            page.reload()
+            expect(page.get_by_role("tab", name="Dashboards")).to_be_visible()
+            expect(page.get_by_role("tab", name="Alarms")).to_have_count(len(rules))
+
+
+def test_only_cleared_alarms_are_limited_and_the_query_is_incremental(site, browser):
+    insert_alarms(site, [describe_alarm(f"Cleared {age}", age, is_open=False) for age in range(1, 701)])
+    insert_alarms(site, [describe_alarm(f"Open {age}", age) for age in range(1000, 1600)])
+    with open_page(browser, site.http, "alarms") as page:
+        expect(page.locator("#open-alarms")).to_have_text("600 open")
+        expect(page.locator("#alarm-limit")).to_be_visible()
+        expect(alarm_rows(page).first).to_contain_text("Open 1000")
+        assert alarm_rows(page).count() < 100
+        page.locator(".alarms-view .grid").evaluate("grid => grid.scrollTo(0, grid.scrollHeight)")
+        expect(alarm_rows(page).last).to_contain_text("Cleared 500")
+        module = f"{load_page_assets().base_url_path}/alarms/alarm_query.js"
+        query = page.evaluate("async module => (await import(module)).ALARMS_QUERY", module)
+    explanation = httpx.post(f"{site.http}/explain", data={"query": query}, timeout=30).json()
+    assert not explanation["followed"].startswith("full")
+    assert explanation["warnings"] == []
+
+
+def test_lost_connection_does_not_look_like_an_all_clear(site, browser):
+    with open_page(browser, site.http, "alarms", expected=("Failed to load", "WebSocket connection")) as page:
+        expect(page.locator("#open-alarms")).to_be_visible()
+        site.running.stop()
+        site.start()  # at another port
+        expect(page.locator(".alarms-view .query-problem")).to_be_visible()
+        expect(page.locator("#open-alarms")).to_be_hidden()
+        expect(page.get_by_role("heading", name="No alarms")).to_be_hidden()
+
+
+@pytest.mark.parametrize("is_union", [False, True])
+def test_rows_and_buttons_follow_the_rights(tmp_path, browser, is_union):
+    path = tmp_path / "broker.toml"
+    rules = {"east": RULE | {"graph": "urn:east"}, "west": RULE | {"graph": "urn:west"}, "site": RULE}
+    write_settings(path, {"alarms": rules, "sparql": {"union_default_graph": is_union}})
+    with (
+        SecuredBroker(tmp_path, permissions=PERMISSIONS, config=path) as broker,
+        browser.new_context(ignore_https_errors=True) as viewer_context,
+        browser.new_context(ignore_https_errors=True) as editor_context,
+    ):
+        broker.update("INSERT DATA { <urn:attic> <urn:t> 30 }", broker.owner_headers()).raise_for_status()
+        viewer = viewer_context.new_page()
+        editor = editor_context.new_page()
+        for page, role in ((viewer, "viewer"), (editor, "editor")):
+            accept_invitation(page, broker.invite(f"the-{role}", role))
+            select_tab(page, "Alarms")
+        expect(alarm_rows(editor)).to_have_count(3)
+        expect(rows_with_button(editor)).to_contain_text("east")
+        expect(alarm_rows(viewer)).to_contain_text("east")
+        expect(rows_with_button(viewer)).to_have_count(0)
+        acknowledge(editor, "east")
+        expect(alarm_rows(viewer)).to_contain_text("the-editor")
+
+        broker.permissions.write_text(PERMISSIONS.replace('"urn:east"]', '"urn:west"]\nrun = ["acknowledge_alarm"]', 1))
+        broker.http.post("/reload", headers=broker.owner_headers()).raise_for_status()
+        viewer.reload()
+        acknowledge(viewer, "west")
+        expect(alarm_rows(viewer)).to_contain_text("the-viewer")
+
+
+def test_view_is_accessible_and_fits_a_phone(site, browser, axe):
+    alarms = [
+        describe_alarm("Meeting room 2.14", 12, rule="stale_air", value=1480),
+        describe_alarm("Cold store thermometer", 47, rule="silent"),
+        describe_alarm("Server room", 95, value=29.4, seen_by="caretaker"),
+        describe_alarm("Library", 180, value=26.1, is_open=False),
+        describe_alarm("Lecture hall", 320, rule="stale_air", value=1725, is_open=False, seen_by="reception"),
+        describe_alarm("Server room", 1500, value=28.2, is_open=False, seen_by="caretaker"),
+    ]
+    insert_alarms(site, alarms)
+    with open_page(browser, site.http, "alarms", viewport={"width": 1280, "height": 480}) as page:
+        expect(alarm_rows(page)).to_contain_text(["Meeting room", "Cold store", "Server room", "Library"])
+        audit_on_desktop_and_phone(page, axe, "alarms")
+        page.set_viewport_size({"width": 375, "height": 720})
+        expect(page.get_by_role("button", name="Acknowledge").first).to_be_in_viewport(ratio=1)
+        expect(alarm_rows(page).nth(3)).to_be_in_viewport()
