@@ -21,13 +21,14 @@ from triplewire.clients.commands.reload import reload
 
 ROUNDS = 5
 PREPARATION = """
-    INSERT { ?setpoint b:value 22 . ?sensor b:value 21 } WHERE {
-        { ?setpoint a brick:Zone_Air_Temperature_Setpoint } UNION { ?sensor a brick:Zone_Air_Temperature_Sensor } }"""
+    INSERT { ?setpoint b:value 22 . ?sensor b:value 21 ; b:measuredAt ?now } WHERE {
+        { ?setpoint a brick:Zone_Air_Temperature_Setpoint } UNION { ?sensor a brick:Zone_Air_Temperature_Sensor }
+        BIND(NOW() AS ?now) }"""
 SENSOR = "soda_hall:temp_sensor_hvac_zone_C180"
 # For each edit: the text to replace, and its replacement, which differs in each round.
 EDITS = {
     "nothing": ("[inference]", "[inference] # {}"),
-    "a trigger": ("FILTER(?t > ?limit)", "FILTER(?t > ?limit + 0.{})"),
+    "the alarm rule": ("?t > ?limit", "?t > ?limit + 0.{}"),
     "the input": ('{t = "xsd:decimal"}', '{{t = "xsd:decimal"}}\nmax_lag_s = 2{}'),
     "the output": ('"too warm: ', '"too warm ({}): '),
     "the shapes": ('["shapes.ttl"]', '["shapes.ttl"]\nmax_results = 100{}'),
@@ -53,7 +54,7 @@ def time_reload(broker, http):
     started_at = time.perf_counter()
     result = CliRunner().invoke(reload, ["--url", broker.http])
     duration_s = time.perf_counter() - started_at
-    time.sleep(0.2)  # a new trigger's subscription may still be loading
+    time.sleep(0.2)  # a new rule's subscription may still be loading
     done.set()
     sender.join()
     assert result.exit_code == 0, result.output

@@ -1,6 +1,7 @@
 """The broker's CPU time for a reading through MQTT, with Soda Hall and all settings of the building tutorial.
 
-With `TRIPLEWIRE_BENCH_BASELINE`, another installation takes turns with this one.
+With `TRIPLEWIRE_BENCH_BASELINE`, another installation takes turns with this one. It must be the `.venv` of a checkout,
+and gets the settings of that checkout's tutorial.
 """
 
 from __future__ import annotations
@@ -10,12 +11,13 @@ import random
 import time
 from contextlib import ExitStack, chdir, closing
 from itertools import cycle, islice
+from pathlib import Path
 
 import pytest
 from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
 from support.applications import Mosquitto
 from support.benchmarks import BenchmarkTable
-from support.building import copy_soda_hall_files, read_tutorial_file
+from support.building import TUTORIAL, copy_soda_hall_files, read_tutorial_file
 from support.running import free_port
 
 PREPARATION = """
@@ -28,9 +30,11 @@ PHASES = {"warm-up": (500, 0), "10 a second": (100, 0.1), "100 a second": (500, 
 
 
 def start_broker(folder, mqtt_port, executable):
-    settings = read_tutorial_file("broker.toml").replace(":1883", f":{mqtt_port}").replace(":5000", f":{free_port()}")
-    if executable != list_executables()["current"]:  # a baseline may not know the setting
-        settings = settings.replace('newest_by = "at"', "")
+    tutorial = TUTORIAL
+    if executable != list_executables()["current"]:  # a baseline may not know today's settings
+        tutorial = Path(executable).parents[2] / "docs" / TUTORIAL.name
+    settings = read_tutorial_file("broker.toml", tutorial)
+    settings = settings.replace(":1883", f":{mqtt_port}").replace(":5000", f":{free_port()}")
     (folder / "broker.toml").write_text(settings, encoding="utf-8")
     (folder / "shapes.ttl").write_text(read_tutorial_file("shapes.ttl"), encoding="utf-8")
     return MeasuredBroker("tutorial", executable, ["--config", "broker.toml", "--data", "data"])

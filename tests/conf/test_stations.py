@@ -80,6 +80,12 @@ def check_empty_stations(url, query):
     assert "http://example.org/closed" not in stations
 
 
+def check_alarm(url):
+    update = "INSERT { ex:drained a ex:Station ; ex:bikes 0 ; ex:reportedAt ?now } WHERE { BIND(NOW() AS ?now) }"
+    httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
+    wait_until(lambda: get_rows(f"{url}/query", query="SELECT * { ex:drained tw:openAlarm ?alarm }"), timeout_s=60)
+
+
 def check_past_sums(url, folder, key_query):
     (path,) = (folder / "past").iterdir()
     readings = list(csv.DictReader(io.StringIO(path.read_text(encoding="utf-8"))))
@@ -120,6 +126,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
         )
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_empty_stations(url, tiles["Empty stations"]["sparql"])
+        check_alarm(url)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from browser.actions import accept_invitation, choose_file, click_button, select_tab
+from browser.actions import accept_invitation, acknowledge, alarm_rows, choose_file, click_button, select_tab
 from browser.audit import save_screenshots
 from browser.dashboards import choose_action, save_dialog, table_rows, tile
 from playwright.sync_api import expect
@@ -47,9 +47,12 @@ def test_building_tutorial_leads_to_a_shared_dashboard(tmp_path, monkeypatch):
         desk = browser.new_page()
         for block in parse_fenced_blocks(TUTORIAL.read_text(encoding="utf-8")):
             tutorial.run(block)
-            if block.title == "dashboard.json":
+            if block.text.startswith("back to normal"):
+                with open_page(browser, tutorial.brokers[8000].http, "alarms") as page:
+                    _acknowledge_open_alarm(page)
+            elif block.title == "dashboard.json":
                 with open_page(browser, tutorial.brokers[8000].http, "dashboards") as page:
-                    _save_dashboard_and_acknowledge(page, block)
+                    _save_dashboard(page, block)
                     desk.goto(page.url)
                 _expect_live_tiles(desk)
             elif "invite desk" in block.text:
@@ -61,21 +64,22 @@ def _find_last_invitation(tutorial):
     return re.findall(r"\S+invitation=\S+", tutorial.read_output())[-1]
 
 
-def _save_dashboard_and_acknowledge(page, block):
+def _acknowledge_open_alarm(page):
+    expect(alarm_rows(page)).to_contain_text(["C180Open", "C300Cleared"])
+    acknowledge(page, "C180")
+    expect(page.get_by_role("button", name="Acknowledge")).to_have_count(1)
+
+
+def _save_dashboard(page, block):
     choose_file(page, "dashboard-file", block.title, block.text)
     choose_action(page, "Dashboard actions", "Save to the broker")
     save_dialog(page)
     expect(page).to_have_url(re.compile("stored="))
     _expect_live_tiles(page)
     expect(page.get_by_label("Time range").locator("option:checked")).to_have_text("5 minutes")
-    alarms = table_rows(page, "Alarms to acknowledge")
-    expect(alarms).to_have_count(2)
+    expect(tile(page, "Open alarms").locator(".value")).to_contain_text("1")
     page.mouse.move(0, 0)
     save_screenshots(page, "building")
-    for zone in ("C180", "C300"):
-        click_button(alarms.filter(has_text=zone), "Acknowledge")
-        click_button(page.get_by_role("dialog"), "Confirm")
-    expect(alarms).to_have_count(0)
 
 
 def _log_in_again(page, link):
@@ -92,7 +96,9 @@ def _open_shared_dashboard(page, link):
     accept_invitation(page, link)
     page.get_by_role("link", name="Soda Hall", exact=True).click()
     _expect_live_tiles(page)
-    expect(table_rows(page, "Alarms to acknowledge")).to_contain_text(["C300"])
+    select_tab(page, "Alarms")
+    expect(alarm_rows(page)).to_contain_text(["C300Open", "C300Cleared"])
+    expect(page.get_by_role("button", name="Acknowledge")).to_have_count(0)
     select_tab(page, "Validation")
     expect(page.get_by_text("The sensor has no setpoint")).to_be_visible()
 

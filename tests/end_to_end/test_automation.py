@@ -256,7 +256,8 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     print("first alarm after", delay := datetime.now(UTC) - reported_at)
     assert delay >= timedelta(seconds=10)
     report(("C300B", 26))
-    wait_until(lambda: len(rows(broker, "SELECT * { ?s b:aboveSince ?t }")) == 2)
+    pending = "SELECT * { ?alarm <urn:triplewire:alarms:too_warm#pendingFor> soda_hall:temp_sensor_hvac_zone_C300B }"
+    wait_until(lambda: rows(broker, pending))
     broker.kill()
     broker = start(*arguments)
     wait_for_messages(2)
@@ -265,7 +266,7 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     bodies = {message.id: message.body.decode() for message in pager.came}.values()
     texts = [body.replace("room_", "") for body in bodies]
     assert texts == ["too warm: C180", "too warm: C300B", "back to normal: C180"]
-    assert len(rows(broker, "SELECT * { ?a a b:Alarm }")) == 2
+    assert len(rows(broker, "SELECT * { ?a a tw:Alarm }")) == 2
     parameters = {"key": f"{SODA}temp_sensor_hvac_zone_C180", "last": 2}
     points = httpx.get(f"{broker.http}/history/temperatures", params=parameters, timeout=30).json()
     assert [float(row["value"]["value"]) for row in points["results"]["bindings"]] == [25, 21]
