@@ -17,6 +17,7 @@ from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError,
 from triplewire.broker.model import Query, Term, Update
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.diagnosis import syntax_error
+from triplewire.broker.sparql.network_access import refuse_history_clauses
 from triplewire.broker.sparql.parser import (
     ParsedSparql,
     SparqlTextRewriter,
@@ -89,6 +90,7 @@ class TriggerUpdate:
         prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
         validate_update(text, update, config.limits)
         check_syntax(text, prologue, update=True)
+        refuse_history_clauses(text, config.sparql)
         parsed = parse_update(text, prologue)
         match parsed.syntax_tree, parse_operations(text, config.sparql.prefixes, self._base_iri):
             case [tree.ModifyUpdate(where=where)], [ModifyOperation() as operation]:
@@ -117,7 +119,9 @@ class TriggerUpdate:
                 self._pattern = f"GRAPH {operation.with_graph} {{ {self._pattern} }}"
             else:
                 default_graphs = (operation.with_graph.value,)
-        self.query = Query(self._format_select("*"), default_graphs, named_graphs)
+        # With `SELECT *`, a BIND of NOW() would need full evaluation, even if a sub-SELECT hides its variable.
+        columns = _format_columns(where, deferred) if removes_own_solutions else "*"
+        self.query = Query(self._format_select(columns), default_graphs, named_graphs)
         self.analysis = analyze_query(
             self.query,
             base_iri=self._base_iri,
@@ -205,6 +209,11 @@ def _check_where_clause(parsed: ParsedSparql[object], where: tree.GroupGraphPatt
             for name in {bind.variable for bind in deferred}.intersection(parsed.variable_names(start, end)):
                 reason = f"?{name} gets its value only when the trigger runs; write its expression here instead"
                 raise syntax_error(parsed.text, start, reason)
+
+
+def _format_columns(where: tree.GroupGraphPattern, deferred: list[tree.Bind]) -> str:
+    names = tree.variables_in_scope(where).difference(bind.variable for bind in deferred)
+    return " ".join(f"?{name}" for name in sorted(names) if not name.startswith("_:"))
 
 
 def _list_assigned_expressions(node: tree.TreeNode) -> list[tree.Expression]:

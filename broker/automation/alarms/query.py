@@ -156,9 +156,12 @@ class AlarmQuery:
     def _create_rewriter(self, parsed: ParsedSparql[tree.Select]) -> SparqlTextRewriter:
         rewriter = SparqlTextRewriter(parsed)
         copy_number = next(self._copy_numbers)
+        hidden_names = set(parsed.variable_names()).difference(self._columns)
         for offset, text in zip(parsed.token_start_offsets, parsed.normalized_token_texts, strict=True):
             if text.startswith("_:"):  # a label may occur in only one basic graph pattern (SPARQL 1.1 Query, 4.1.4)
                 rewriter.replace(offset, offset + 1, f"{text}_{copy_number}")
+            elif text[1:] in hidden_names and text.startswith("?"):  # the analysis of NOW() allows one BIND for a name
+                rewriter.replace(offset, offset + 1, self.create_variable(f"{text[1:]}_{copy_number}_"))
         if self._graph_of_patterns:
             for node in tree.walk(parsed.syntax_tree):
                 if isinstance(node, tree.TriplesBlock):

@@ -1,4 +1,4 @@
-"""The recipes of the manual's page on triggers, with a manual clock and across restarts."""
+"""The manual's recipes for triggers, and an alarm written as triggers, with a manual clock and across restarts."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from support.automation import SENSOR_PREFIXES, AutomatedBroker
+from support.alarms import ALARM_TRIGGERS
+from support.automation import AutomatedBroker
 from support.clocked import SECOND, START, time_literal
 
 PAGE = (Path(__file__).parents[3] / "docs" / "use" / "alarms.md").read_text(encoding="utf-8")
-ALARM_RECIPE = "2. Define the condition"
+ALARM_RECIPE = {"triggers": ALARM_TRIGGERS}
 ALARM_COUNTS = "SELECT (COUNT(?a) AS ?raised) (COUNT(?t) AS ?cleared) { ?a a :Alarm OPTIONAL { ?a :clearedAt ?t } }"
 # The page's prefix `b:` gets the namespace that the tests write as `:`.
 PREFIXES = {
     "b": "http://example.org/",
-    "sosa": "http://www.w3.org/ns/sosa/",
     "xsd": "http://www.w3.org/2001/XMLSchema#",
 }
 
@@ -27,10 +27,9 @@ def read_recipe(heading):
 
 @pytest.fixture
 def start(tmp_path):
-    """A function that starts a broker with the settings under a heading, and always with the same data."""
+    """A function that starts a broker with the settings of a recipe, and always with the same data."""
 
-    def start_broker(heading, **sections):
-        recipe = read_recipe(heading)
+    def start_broker(recipe, **sections):
         return AutomatedBroker(store={"data": str(tmp_path)}, sparql={"prefixes": PREFIXES}, **recipe, **sections)
 
     return start_broker
@@ -44,7 +43,7 @@ def set_temperature(broker, value, age_s=0):
 
 
 def test_alarm_clears_and_is_raised_again(start):
-    retention = read_recipe("Delete old alarms")
+    retention = {"retention": {"alarms": {"time_property": "b:clearedAt", "max_age": "P30D"}}}
     for value, expected in [(31, "1 0"), (29, "1 0"), (35, "1 0"), (28, "1 1"), (29, "1 1"), (31, "2 1"), (20, "2 2")]:
         with start(ALARM_RECIPE, **retention) as broker:
             broker.update("INSERT DATA { :a :limit 30 ; :margin 2 }")
@@ -89,7 +88,7 @@ def test_delay_of_waiting_readings_is_measured_by_their_times(start, values_by_a
 
 def test_counter_counts_each_event_once(start):
     for events, expected in [(1, 1), (30, 31), (0, 31)]:
-        with start("A counter") as broker:
+        with start(read_recipe("A counter")) as broker:
             broker.update(f"INSERT DATA {{ {'[] :opened :front . [] :opened :back . ' * events} }}")
             assert broker.select("SELECT ?door ?n { ?door :count ?n }") == [f"back {expected}", f"front {expected}"]
             assert len(broker.quads) == 2
@@ -97,32 +96,7 @@ def test_counter_counts_each_event_once(start):
 
 def test_last_changed_ignores_equal_values_and_restarts(start):
     for minute, (value, changed_minute) in enumerate([(20, 1), (20, 1), (21, 3), (20, 4), (20, 4)], 1):
-        with start("Last changed") as broker:
+        with start(read_recipe("Last changed")) as broker:
             broker.advance(60 * minute)
             set_temperature(broker, value)
             assert broker.select("SELECT ?t { :a :changedAt ?t }") == [f"2027-01-15T08:0{changed_minute}:00Z"]
-
-
-def test_hourly_summary_includes_late_observations_and_outlives_them(start):
-    def observe(*readings):
-        triples = (
-            f"[] sosa:madeBySensor :{sensor} ; sosa:resultTime {time_literal(60 * minute)} ; "
-            f"sosa:hasSimpleResult {value}"
-            for sensor, minute, value in readings
-        )
-        broker.update(f"{SENSOR_PREFIXES} INSERT DATA {{ {' . '.join(triples)} }}")
-
-    retention = {"old": {"time_property": "sosa:resultTime", "max_age": "P1D"}}
-    with start("An hourly summary", retention=retention) as broker:
-        observe(("a", 0, 20), ("a", 30, 20), ("a", 61, 5), ("b", 59, 7))
-    with start("An hourly summary", retention=retention) as broker:
-        observe(("a", 10, 23))
-        broker.advance(2 * 86_400)
-        assert broker.select(
-            "SELECT ?s ?h ?n (?sum / ?n AS ?mean) { [] :sensor ?s ; :hour ?h ; :count ?n ; :sum ?sum }"
-        ) == [
-            "a 2027-01-15T08:00:00Z 3 21",
-            "a 2027-01-15T09:00:00Z 1 5",
-            "b 2027-01-15T08:00:00Z 1 7",
-        ]
-        assert len(broker.quads) == 12

@@ -30,7 +30,7 @@ PAGE = (Path(__file__).parents[3] / "docs" / "use" / "alarms.md").read_text(enco
 RECIPE = "".join(re.findall(r'```{ .toml [^\n]*title="broker.toml" }\n(.*?)```', PAGE, re.DOTALL))
 SENSORS = [f"s{number}" for number in range(20)]
 STOP_S = 840
-LIMITS = 'INSERT { ?s b:limit 30 ; b:delay "PT3M"^^xsd:duration } WHERE { VALUES ?s { <urn:s0> <urn:s1> } }'
+LIMITS = "INSERT { ?s b:limit 30 } WHERE { VALUES ?s { <urn:s0> <urn:s1> } }"
 
 
 @pytest.fixture
@@ -46,6 +46,7 @@ def list_pages(pager):
 
 def build_settings(url, pager, silence="PT5M"):
     sections = tomllib.loads(RECIPE.replace("http://localhost:5000/alarms", pager.url).replace("PT5M", silence))
+    sections["alarms"]["too_warm"]["for"] = "3m"
     sections["inputs"]["sensors"] |= {
         "url": url,
         "bindings": {"name": "id", "t": "celsius", "at": "time"},
@@ -100,8 +101,8 @@ async def test_start_raises_the_alarms_of_the_stop_and_no_others(serve, mosquitt
     for age_s in range(STOP_S - 120, -1, -120):
         send(mosquitto, build_readings(age_s, warm=["s1"] if 240 <= age_s <= 480 else []))
     async with serve(sections):
-        await until(lambda: {"silent: dying", "back to normal: s1"} <= {*list_pages(pager)})
-    assert sorted(list_pages(pager)) == ["back to normal: s1", "silent: dead", "silent: dying", "too warm: s1"]
+        await until(lambda: {"silent: dying", "no longer too_warm: s1"} <= {*list_pages(pager)})
+    assert sorted(list_pages(pager)) == ["no longer too_warm: s1", "silent: dead", "silent: dying", "too_warm: s1"]
 
 
 @pytest.fixture
@@ -110,10 +111,14 @@ def feed():
         yield server
 
 
-@pytest.fixture
-async def stopped_site(serve, feed, pager):
+@pytest.fixture(params=["alarm", "output"])
+async def stopped_site(request, serve, feed, pager):
     """The settings of a broker that has polled the readings of two sensors, and has been stopped since."""
     sections = build_settings(feed.url, pager)
+    if request.param == "output":  # the output itself compares the times
+        condition = sections.pop("alarms")["silent"]["when"]
+        query = f"SELECT ?key (b:silent AS ?rule) {{ ?key <urn:at> ?at FILTER({condition}) }}"
+        sections["outputs"]["pager"]["query"] = query
     sections["inputs"]["sensors"] |= {"each": "$body"}
     feed.document = json.dumps(build_readings(STOP_S, ["working", "dying"])).encode()
     async with serve(sections, STOP_S) as broker:

@@ -1,0 +1,266 @@
+"""The alarms of a broker equal those of a plain model, over random readings, limits, backlogs, kills and reloads.
+
+After a kill, no further write of the core reaches the journal, and a new core opens that journal.
+`tests/broker/server/test_alarms.py` kills real processes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from collections import defaultdict
+from dataclasses import dataclass, field
+from datetime import datetime
+from fractions import Fraction
+from itertools import chain, repeat
+from typing import NamedTuple
+from unittest import mock
+
+import pytest
+from support.alarms import TW, AlarmBroker, format_reading, in_any_graph
+from support.clocked import SECOND, START, time_literal
+from support.examples import slow_after
+
+from triplewire.broker.errors import StoreError
+
+ROOMS_BY_SENSOR = {"a": "attic", "b": "attic", "c": "cellar"}
+TEXT = '"broken"'
+SILENCE_S = 100
+QUERIES = {
+    "limit": "SELECT * { ?key :t ?t ; :at ?at ; :limit ?limit }",
+    "mean": """SELECT ?key (AVG(?v) AS ?t) (MAX(?time) AS ?at) (30 AS ?limit)
+        { ?s :in ?key ; :t ?v ; :at ?time } GROUP BY ?key""",
+    "silent": "SELECT * { ?key :t ?t ; :at ?at }",
+}
+
+
+class Rule(NamedTuple):
+    delay_s: int
+    margin: int
+    has_time: bool
+    graph: str
+
+    def build_settings(self, name):
+        settings = {"query": QUERIES[name], "key": "key", "value": "t", "for": f"{self.delay_s}s", "graph": self.graph}
+        settings["time"] = "at" if self.has_time else ""
+        if name == "silent":
+            return settings | {"when": f'?at < NOW() - "PT{SILENCE_S}S"^^xsd:duration'}
+        return settings | {"when": "?t > ?limit", "until": f"?t <= ?limit - {self.margin}" if self.margin else ""}
+
+
+class Row(NamedTuple):
+    value: object
+    time_s: int
+    is_abnormal: bool = False
+    is_normal: bool = False
+
+
+@dataclass
+class Alarm:
+    rule: str
+    key: str
+    since_s: int
+    values: list = field(compare=False)  # those that the broker may store
+    noticed_s: int = field(default=0, compare=False)
+    cleared_s: int | None = None
+    is_seen: bool = field(default=False, compare=False)
+
+
+class Model:
+    def __init__(self):
+        self.now_s = 0
+        self.rules = {}
+        self.readings = {}
+        self.limits = {sensor: [30] for sensor in ROOMS_BY_SENSOR}
+        self.pending = {}
+        self.open = {}
+        self.alarms = []
+
+    def list_rows(self, name, key):
+        if name == "mean":
+            readings = [reading for sensor, reading in self.readings.items() if ROOMS_BY_SENSOR[sensor] == key]
+            if not readings:
+                return []
+            values, times = zip(*readings, strict=True)
+            mean = TEXT if TEXT in values else Fraction(sum(values), len(values))
+            return [self._compare(name, mean, max(times), 30)]
+        if key not in self.readings:
+            return []
+        value, time_s = self.readings[key]
+        if name == "silent":
+            is_silent = time_s < self.now_s - SILENCE_S
+            return [Row(value, time_s, is_silent, not is_silent)]
+        return [self._compare(name, value, time_s, limit) for limit in self.limits[key]]
+
+    def _compare(self, name, value, time_s, limit):
+        if value == TEXT:
+            return Row(value, time_s)
+        return Row(value, time_s, value > limit, value <= limit - self.rules[name].margin)
+
+    def settle(self):
+        for name in QUERIES:
+            for key in {*ROOMS_BY_SENSOR, *ROOMS_BY_SENSOR.values()}:
+                if name not in self.rules or not self.rules[name].delay_s:
+                    self.pending.pop((name, key), None)
+                if name in self.rules:
+                    self._judge(name, key)
+                elif (name, key) in self.open:
+                    self.open.pop((name, key)).cleared_s = self.now_s
+
+    def _judge(self, name, key):
+        rule, rows = self.rules[name], self.list_rows(name, key)
+        abnormal = next((row for row in rows if row.is_abnormal), None)
+        if abnormal and (name, key) not in self.open:
+            since_s = abnormal.time_s if rule.has_time else self.now_s
+            self.pending.setdefault((name, key), Alarm(name, key, since_s, [abnormal.value], self.now_s))
+        if alarm := self.pending.get((name, key)):
+            has_lasted = rule.has_time and any(row.time_s >= alarm.since_s + rule.delay_s for row in rows)
+            if has_lasted or (abnormal and self.now_s >= alarm.noticed_s + rule.delay_s):
+                raising_rows = rows if has_lasted else [abnormal]
+                alarm.values = [row.value if row.is_abnormal else alarm.values[0] for row in raising_rows]
+                self.open[name, key] = self.pending.pop((name, key))
+                self.alarms.append(alarm)
+            elif not abnormal:
+                del self.pending[name, key]
+        if (alarm := self.open.get((name, key))) and all(row.is_normal for row in rows) and (rows or alarm.is_seen):
+            self.open.pop((name, key)).cleared_s = self.now_s
+
+
+class Scenario:
+    def __init__(self, seed, directory):
+        self.rng = random.Random(seed)
+        self.model = Model()
+        self.model.rules = {name: self.draw_rule() for name in QUERIES}
+        self.directory = directory
+        self.last_times_s = defaultdict(int)
+        self.start()
+        triples = " ".join(f":{sensor} :in :{room} ; :limit 30 ." for sensor, room in ROOMS_BY_SENSOR.items())
+        self.send(f"INSERT DATA {{ {triples} }}")
+
+    def draw_rule(self):
+        rng = self.rng
+        return Rule(rng.choice([0, 30, 60]), rng.choice([0, 2]), rng.random() < 0.7, rng.choice(["", "", ":alarms"]))
+
+    def build_settings(self):
+        return {name: rule.build_settings(name) for name, rule in self.model.rules.items()}
+
+    def start(self):
+        now = START + self.model.now_s * SECOND
+        store = {"data": str(self.directory)}
+        self.broker = AlarmBroker(now, alarms=self.build_settings(), store=store, journal={"fsync": "never"})
+
+    @contextlib.contextmanager
+    def perhaps_killed(self, safe_write_count):
+        dataset = self.broker.store.dataset
+        write_count = safe_write_count + (self.rng.randrange(2) if self.rng.random() < 0.15 else 100)
+        outcomes = chain(repeat(mock.DEFAULT, write_count), repeat(StoreError("killed")))
+        with mock.patch.object(dataset, "write_delta", wraps=dataset.write_delta, side_effect=outcomes) as write:
+            yield
+        if write.call_count > write_count:
+            print("killed")
+            self.broker.store.close()
+            self.start()
+        self.model.settle()
+        self.check()
+
+    def send(self, update):
+        print(update)
+        with self.perhaps_killed(safe_write_count=1):
+            self.broker.update(update)
+
+    def report(self, sensor=None, time_s=None):
+        sensor = sensor or self.rng.choice("abc")
+        time_s = self.last_times_s[sensor] = self.model.now_s if time_s is None else time_s
+        value = self.rng.choice([20, 28, 29, 30, 31, 33, 36, 45, TEXT])
+        self.model.readings[sensor] = value, time_s
+        self.send(format_reading(sensor, value, time_literal(time_s)))
+
+    def report_backlog(self):
+        sensor = self.rng.choice("abc")
+        times_s = range(self.last_times_s[sensor], self.model.now_s + 1, 10)
+        for time_s in sorted(self.rng.choices(times_s, k=4)):
+            self.report(sensor, time_s)
+
+    def pass_time(self):
+        seconds = self.rng.choice([10, 20, 30, 60, 110])
+        self.model.now_s += seconds
+        print("the time is", self.model.now_s)
+        with self.perhaps_killed(safe_write_count=0):
+            self.broker.advance(seconds)
+
+    def change_limits(self):
+        sensor = self.rng.choice("abc")
+        limits = self.model.limits[sensor] = self.rng.sample([25, 30, 35], self.rng.choice([0, 1, 1, 2, 3]))
+        triples = " ".join(f":{sensor} :limit {limit} ." for limit in limits)
+        self.send(f"DELETE WHERE {{ :{sensor} :limit ?limit }} ; INSERT DATA {{ {triples} }}")
+
+    def delete_reading(self):
+        sensor = self.rng.choice("abc")
+        self.model.readings.pop(sensor, None)
+        self.send(f"DELETE WHERE {{ :{sensor} :t ?t ; :at ?at }}")
+
+    def acknowledge(self):
+        for alarm in self.model.open.values():
+            alarm.is_seen = True
+        update = f"INSERT {{ ?alarm tw:seenAt {time_literal(0)} }} WHERE {{ ?key tw:openAlarm ?alarm }}"
+        self.send(f"{TW} {update} ; WITH :alarms {update}")
+
+    def reload(self):
+        name = self.rng.choice(list(QUERIES))
+        self.model.rules[name] = self.draw_rule()
+        if self.rng.random() < 0.2:
+            del self.model.rules[name]
+        print(self.model.rules)
+        with self.perhaps_killed(safe_write_count=0):
+            self.broker.reload(alarms=self.build_settings())
+
+    def check(self):
+        pattern = """?alarm tw:rule ?rule ; tw:about ?key ; tw:since ?since ; tw:value ?value
+            OPTIONAL { ?alarm tw:clearedAt ?end }"""
+        columns = '?rule ?key ?since ?value (COALESCE(?end, "open") AS ?cleared)'
+        stored = [
+            parse_alarm(row) for row in self.broker.select(f"{TW} SELECT {columns} {{ {in_any_graph(pattern)} }}")
+        ]
+        assert sorted(stored, key=get_sort_key) == sorted(self.model.alarms, key=get_sort_key)
+        for alarm in stored:
+            assert any(alarm.values[0] in expected.values for expected in self.model.alarms if expected == alarm)
+        assert self.broker.open_keys == sorted(key for _, key in self.model.open)
+        keys = [*ROOMS_BY_SENSOR, *ROOMS_BY_SENSOR.values()]
+        for name in self.model.rules.keys() - {"silent"}:
+            has_text = any(row.value == TEXT for key in keys for row in self.model.list_rows(name, key))
+            assert (f"{name}: " in self.broker.problem) == has_text
+
+
+def parse_alarm(row):
+    rule, key, since, value, cleared = row.split()
+    value = TEXT if f'"{value}"' == TEXT else Fraction(value)
+    cleared_s = None if cleared == "open" else parse_second(cleared)
+    return Alarm(rule.rpartition(":")[2], key, parse_second(since), [value], cleared_s=cleared_s)
+
+
+def parse_second(text):
+    return int(datetime.fromisoformat(text).timestamp()) - START // SECOND
+
+
+def get_sort_key(alarm):
+    return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s)
+
+
+@pytest.mark.parametrize("seed", slow_after(2, range(15)))
+def test_alarms_equal_those_of_the_model(seed, tmp_path):
+    scenario = Scenario(seed, tmp_path)
+    weights = {
+        scenario.report: 8,
+        scenario.pass_time: 6,
+        scenario.report_backlog: 3,
+        scenario.change_limits: 2,
+        scenario.delete_reading: 1,
+        scenario.acknowledge: 1,
+        scenario.reload: 2,
+    }
+    try:
+        for step in scenario.rng.choices(list(weights), list(weights.values()), k=70):
+            step()
+    finally:
+        scenario.broker.store.close()
+    assert scenario.model.alarms
