@@ -15,6 +15,7 @@ from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_
 
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.values.durations import Duration, parse_duration
+from triplewire.broker.values.relative_times import parse_relative_time
 from triplewire.broker.values.zones import parse_zone
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
@@ -124,9 +125,11 @@ def points(
 ) -> None:
     """Print points of the history NAME, which a running broker records. Without NAME, list the histories.
 
-    A TIME is a date, a time such as 2026-05-04T10:00:00Z, or `now`. A terminal shows a table of up to 1,000 rows. A
-    pipe or file gets all rows as TSV; --format chooses another format. If the broker lacks a part of the period, the
-    command prints the other points, names that part, and exits with 1.
+    A TIME is a date, a time such as 2026-05-04T10:00:00Z, or a relative time such as `now`, `now-15m` or `now-1d/d`
+    (the start of yesterday).
+
+    A terminal shows a table of up to 1,000 rows. A pipe or file gets all rows as TSV; --format chooses another format.
+    If the broker lacks a part of the period, the command prints the other points, names that part, and exits with 1.
 
     --delete and --rename-to say how many points they would change, and ask first. --undo takes either back.
 
@@ -148,7 +151,7 @@ def points(
             selection["key"] = expander.expand_keys(selection["key"])
             if action is not None:
                 edit = replace(edit, rename_to=expander.expand_new_keys(edit.rename_to, selection["key"]))
-                edit.apply(client.edit_history(name), name, selection)
+                edit.apply(client.edit_history(name), name, _resolve_relative_times(selection))
                 return
             options = cast("PointOptions", selection | {"on_missing": missing_periods.extend})
             pages = client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options)
@@ -160,6 +163,16 @@ def points(
     if missing_periods:
         sys.stdout.flush()
         raise HistoryIncomplete(name, missing_periods)
+
+
+def _resolve_relative_times(selection: dict[str, Any]) -> dict[str, Any]:
+    """Make the range of an edit absolute, so that it does not move between the question and the answer."""
+    now = datetime.now(parse_zone(selection["timezone"] or "UTC"))
+    resolved = dict(selection)
+    for option in ("start", "end"):
+        if isinstance(text := selection[option], str):
+            resolved[option] = parse_relative_time(text, now) or text
+    return resolved
 
 
 def _print_histories(histories: list[History], format_: str | None) -> None:

@@ -177,9 +177,13 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
         _define_read_only_tool(
             "list_histories",
             "List the histories",
-            "List the histories, which record the past values of a query. SPARQL sees only the present. Each has the "
+            "List the histories, which record the past values of a query. Each has the "
             "variables of its `key`, and the times of its `first` and `last` point. If its `time` is null, it records "
-            "only changes, so read it with weighted_mean and fill.",
+            "only changes, so read it with weighted_mean and fill. To filter, rank or join past values, read them in "
+            "a SPARQL query: PREFIX h: <urn:triplewire:history:> SELECT * { SERVICE h:NAME { [] h:key ?key ; "
+            'h:from "now-7d" ; h:every "1d" ; h:time ?day ; h:mean ?mean } }. A constant is an argument of '
+            "`read_history`, except keys, aggregates, order and limit. A variable takes a column: one of the "
+            "`key_columns`, time, and either value or aggregates. Subscriptions and updates cannot do this.",
             {},
         ),
         _define_read_only_tool(
@@ -194,7 +198,10 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
                     "A SELECT. Its columns that are named like the variables of the history's key choose the keys, "
                     "and its other columns label the rows."
                 ),
-                "from": _string_schema("The start, inclusive: a date, or a time such as 2026-05-04T10:00:00Z."),
+                "from": _string_schema(
+                    "The start, inclusive: a date, or a time such as 2026-05-04T10:00:00Z, now-15m, or now-1d/d for "
+                    "the start of yesterday."
+                ),
                 "to": _string_schema("The end, exclusive."),
                 "at": _string_schema("Read only each key's last point at or before this time."),
                 "last": {"type": "integer", "minimum": 1, "description": "Read only each key's newest points."},

@@ -47,7 +47,7 @@ _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): for
 _TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
 # These change when a point is added to an earlier interval.
 _LOOKING_BACK_AGGREGATES = METER_AGGREGATES | {"weighted_mean"}
-_PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
+_PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})(?:\.([0-9]{1,17}))?")
 # In a URL, a + that is not escaped stands for a space. So a space before an offset without a sign is its plus sign.
 _SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
 _MAX_DURATION_CHARS = 40
@@ -80,6 +80,10 @@ def parse_selection(
         if first in parameters and second in parameters:
             raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
     zone = _parse_zone(parameters.get_single("timezone"))
+    page_start = _parse_page_start(parameters.get_single("page"))
+    if page_start is not None:
+        now_us = page_start.now_us
+    is_relative = any(text.startswith("now") for name, text in parameters.pairs if name in {"from", "to", "at"})
     now = datetime.now(zone) if now_us is None else to_datetime(now_us).astimezone(zone)
     start_us = _parse_time(parameters, "from", now, MIN_TIME_US)
     end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
@@ -96,6 +100,7 @@ def parse_selection(
         key_terms=_parse_keys(parameters, key_variables),
         start_us=start_us,
         end_us=end_us,
+        relative_to_us=to_microseconds(now) if is_relative else None,
         last_count=last_count,
         aggregates=_parse_aggregates(parameters) or (() if intervals is None else DEFAULT_AGGREGATES),
         intervals=intervals,
@@ -105,7 +110,7 @@ def parse_selection(
         combination=_parse_choice(parameters, "combine", COMBINATIONS),
         is_ordered_by_time=_parse_choice(parameters, "order", ["key", "time"]) == "time",
         limit=_parse_count(parameters, "limit", MAX_ROWS),
-        page_start=_parse_page_start(parameters.get_single("page")),
+        page_start=page_start,
         cursor=parameters.get_single("after"),
     )
     _check_selection(selection)
@@ -251,12 +256,12 @@ def _parse_page_start(token: str | None) -> PageStart | None:
     match = _PAGE_PATTERN.fullmatch(token)
     if match is None:
         raise _invalid("page", token, "the Triplewire-Next-Page header of a response")
-    return PageStart(*map(int, match.groups()))
+    return PageStart(*map(int, filter(None, match.groups())))
 
 
 def format_page_start(page_start: PageStart) -> str:
     """Return the value of `page` that leads to a page."""
-    return ".".join(map(str, page_start))
+    return ".".join(str(number) for number in page_start if number is not None)
 
 
 def format_periods(periods: list[Period]) -> str:

@@ -76,11 +76,25 @@ def read_stream(secured, name):
     ]
 
 
+def query_histories(http):
+    """Return the responses to queries that read each history, with and without a pattern that narrows the keys."""
+    responses = []
+    for name in GRAPHS_BY_NAME:
+        for pattern in ("", "GRAPH ?g { ?s a :Sensor }", "GRAPH <urn:hidden> { ?s :v [] }"):
+            clause = f"SERVICE h:{name} {{ [] h:key ?s ; h:value ?v }}"
+            query = f"{PREFIX} PREFIX h: <urn:triplewire:history:> SELECT * {{ {pattern} {clause} }}"
+            response = http.post("/query", data={"query": query}, headers={"Accept": "text/csv"})
+            assert response.status_code == (200 if name == "mine" else 400)
+            responses.append(summarize(response))
+    return responses
+
+
 def observe(secured):
     """Return what the client can read of all streams, histories and derived graphs."""
     http = secured.http
     views = {"streams": [dataset["dct:title"] for dataset in http.get("/streams").json()["dcat:dataset"]]}
     views["histories"] = summarize(http.get("/history"))
+    views["clauses"] = query_histories(http)
     for name in GRAPHS_BY_NAME:
         views[f"history {name}"] = summarize(http.get(f"/history/{name}", headers={"Accept": "text/csv"}))
         views[f"stream {name}"] = [read_stream(secured, stream) for stream in (name, f"{name}-copy")]
@@ -100,6 +114,7 @@ def observe_anonymously(secured):
     paths += (f"/rdf-graph-store?graph={graph}" for graph in DERIVED_GRAPHS if "hidden" in graph)
     with httpx.Client(base_url=secured.running.http) as http:
         views = {path: summarize(http.get(path)) for path in paths}
+        views["clauses"] = query_histories(http)
         views["graphs"] = summarize(http.post("/query", data={"query": query}, headers={"Accept": "text/csv"}))
     return views
 

@@ -67,7 +67,7 @@ class PageReader:
         self._selection = selection
         self._label_columns = [] if key_table is None else key_table.label_columns
         self._labels = {} if key_table is None else key_table.label_series(snapshot)
-        matches = [snapshot.find_series(position, terms) for position, terms in enumerate(selection.key_terms) if terms]
+        matches = [snapshot.select_series(selection.key_terms)] if any(selection.key_terms) else []
         if key_table is not None:
             matches.append(set(self._labels))
         self._matches = set.intersection(*matches) if matches else None  # None stands for all series
@@ -98,7 +98,9 @@ class PageReader:
             if lines and (len(lines) + len(prefixes) > (selection.limit or MAX_ROWS) or size > MAX_RESPONSE_CHARS):
                 if selection.limit is None or series is None:
                     raise self._build_size_error(has_too_many_rows=len(lines) + len(prefixes) > MAX_ROWS)
-                next_page_start = PageStart(series.id, zlib.crc32(series.key.encode()), time_us)
+                next_page_start = PageStart(
+                    series.id, zlib.crc32(series.key.encode()), time_us, selection.relative_to_us
+                )
                 break
             for prefix in prefixes:
                 lines.append(f'{prefix}"{write_time(time_us)}"^^<{XSD}dateTime>\t{cells}')

@@ -5,15 +5,16 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import cycle
 from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.errors import DeadlineExceeded, Overloaded, StoreError
 from triplewire.broker.history.history import History
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, Period
+from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, Period, parse_term
 from triplewire.broker.history.storage.point_reader import PointReader
 from triplewire.broker.history.storage.schema import connect_for_reading
 from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlite_errors
@@ -37,11 +38,15 @@ class Series(NamedTuple):
 
 
 class PageStart(NamedTuple):
-    """The first row of a page. The checksum of the key shows whether the series' ID is from this file."""
+    """The first row of a page. The checksum of the key shows whether the series' ID is from this file.
+
+    If the read has relative times, `now_us` is the `now` of its first page, so that all pages have the same range.
+    """
 
     series_id: int
     key_checksum: int
     time_us: int
+    now_us: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,6 +55,7 @@ class Selection:
 
     Attributes:
         key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
+        relative_to_us: The time from which relative times were counted, or None if there were none.
         last_count: The number of newest points to take from each key's range.
         aggregates: The names of the aggregates to compute. Without any, the rows are single points.
         intervals: The intervals to aggregate over, or None for the whole range.
@@ -66,6 +72,7 @@ class Selection:
     key_terms: tuple[tuple[KeyTerm, ...], ...]
     start_us: int = MIN_TIME_US
     end_us: int = MAX_TIME_US
+    relative_to_us: int | None = None
     last_count: int | None = None
     aggregates: tuple[str, ...] = ()
     intervals: Intervals | None = None
@@ -154,7 +161,26 @@ class HistorySnapshot:
 
     def find_series(self, position: int, terms: Sequence[KeyTerm]) -> set[Series]:
         """Return the series whose key has one of the terms in the column at `position`."""
-        matches = set()
+        return set(self._iterate_series(position, terms))
+
+    def select_series(self, key_terms: Sequence[Sequence[KeyTerm]]) -> set[Series]:
+        """Return the series that have one of the terms of each column with any. At least one column must have some."""
+        allowed = {position: set(terms) for position, terms in enumerate(key_terms) if terms}
+        candidates: dict[int, list[Series]] = {position: [] for position in allowed}
+        # A term such as a property can be in every key. So search the columns in turns, until the rarest is complete.
+        searches = {position: self._iterate_series(position, terms) for position, terms in allowed.items()}
+        try:
+            for position in cycle(searches):
+                if (series := next(searches[position], None)) is None:
+                    break
+                candidates[position].append(series)
+        finally:
+            for search in searches.values():
+                search.close()  # an unfinished statement would keep the snapshot open
+        del allowed[position]
+        return {series for series in candidates[position] if _has_terms(series.key, allowed)}
+
+    def _iterate_series(self, position: int, terms: Iterable[KeyTerm]) -> Generator[Series, None, None]:
         for term in terms:
             self.check_deadline()
             for key, series_id in self._execute(
@@ -162,8 +188,7 @@ class HistorySnapshot:
                 (term if isinstance(term, str) else term.value, position),
             ):
                 if isinstance(term, str) or key.split("\t")[position] == str(term):
-                    matches.add(Series(key, series_id))
-        return matches
+                    yield Series(key, series_id)
 
     def find_time_span(self, series: Series | None = None) -> tuple[int, int] | None:
         """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""
@@ -181,3 +206,12 @@ class HistorySnapshot:
         """Return the series with an ID, or None if it has been deleted."""
         row = self._execute("SELECT key, id FROM series WHERE id = ?", (series_id,)).fetchone()
         return None if row is None else Series(*row)
+
+
+def _has_terms(key: str, allowed: Mapping[int, set[KeyTerm]]) -> bool:
+    """Check whether a key has one of the allowed terms at each of these positions."""
+    for position, terms in allowed.items():
+        term = parse_term(key.split("\t")[position])
+        if term not in terms and term.value not in terms:
+            return False
+    return True

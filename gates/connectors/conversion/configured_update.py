@@ -11,6 +11,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
+from triplewire.broker.sparql.network_access import refuse_history_clauses
 from triplewire.broker.sparql.prologue import Prologue, has_scheme, read_declarations
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.operations import InsertOrDeleteDataOperation, ModifyOperation, parse_operations
@@ -105,6 +106,7 @@ def _check_jsap_update_syntax(path: str, config: InputConfig, profile: Profile, 
     sparql = broker_config.sparql
     try:
         validate_update(example.sparql, example, broker_config.limits)
+        refuse_history_clauses(example.sparql, sparql)
         check_syntax(example.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
     except RequestError as error:
         reason = error.reason if isinstance(error, SparqlSyntaxError) and error.reason else error.description
@@ -175,6 +177,7 @@ def _check_update(path: str, profile: Profile, config: Config, variables_setting
         name = scan.variable_uses[0].name
         raise InvalidSetting(f"{path}.update", f"?{name} gets no value; add it to {path}.{variables_setting}")
     validate_update(example.sparql, example, config.limits)
+    refuse_history_clauses(example.sparql, config.sparql)
     check_syntax(example.sparql, Prologue.get_cached(base_iri, prefixes), update=True)
     for operation in parse_operations(example.sparql, prefixes, base_iri):
         match operation:

@@ -14,7 +14,6 @@ from triplewire.broker.history.points import MIN_TIME_US, format_time
 from triplewire.broker.history.read.pages import MAX_RESPONSE_CHARS, PageReader
 from triplewire.broker.history.read.reading import MAX_ROWS, HistorySnapshot, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.placeholders import ABSENT_IRI
 from triplewire.broker.sparql.tables import format_rows
 from triplewire.gates.history.parameters import format_periods
 
@@ -72,7 +71,9 @@ def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Ter
     for position, keys_query in read.list_keys_queries().items():
         if keys_query in keys:
             terms = tuple(term for term in keys[keys_query] if not isinstance(term, Triple))
-            key_terms[position] = terms or (ABSENT_IRI,)  # no terms would select all keys
+            if not terms:  # which would select all keys
+                return []
+            key_terms[position] = terms
     selection = replace(read.selection, key_terms=tuple(key_terms))
     try:
         page = PageReader(read.history, snapshot, selection, now_us=now_us).read()

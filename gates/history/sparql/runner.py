@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
+from typing import NamedTuple
 
 from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
 
@@ -30,6 +31,14 @@ _MAX_NARROWED_ATTEMPTS = 3
 _MAX_CACHED_QUERY_CHARS = 4096
 
 
+class _Plan(NamedTuple):
+    """A query's text with placeholders, the read for each, and the query's `now`."""
+
+    sparql: str
+    reads: list[Read]
+    now_us: int
+
+
 class HistoryQueryRunner:
     """The runner of the queries that may have history clauses. Use it on the event loop, and call `close`."""
 
@@ -49,34 +58,37 @@ class HistoryQueryRunner:
             BrokerError: The query is invalid or exceeds a limit, or a range is incomplete.
         """
         started_at = time.monotonic()
-        config = self._scheduler.sparql_config
-        defaults = Prologue.get_cached(config.base_iri, config.prefixes)
-        split = self._split_cached if len(query.sparql) <= _MAX_CACHED_QUERY_CHARS else self._split
-        parts = await self._threads.run(lambda _: split(query.sparql, defaults))
-        if not parts.clauses:
-            return await start_query(query)
+        now_us = time.time_ns() // 1000
+        rights = Rights(readable_graphs=query.readable_graphs)
+        histories = {name: each for name, each in self._get_histories().items() if each.is_readable_with(rights)}
         try:
-            async with asyncio.timeout(started_at + self._limits.query_s - time.monotonic()):
-                return await self._run_with_tables(query, parts, start_query, started_at)
+            async with asyncio.timeout(self._limits.query_s):
+                plan = await self._threads.run(lambda _: self._plan(query.sparql, histories, now_us))
+                if plan.reads:
+                    return await self._run_plan(query, plan, start_query, started_at)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the query took longer than {self._limits.query_s:g} s (limits.query_s)") from error
+        return await start_query(query)
+
+    def _plan(self, sparql: str, histories: Mapping[str, History], now_us: int) -> _Plan:
+        config = self._scheduler.sparql_config
+        split = self._split_cached if len(sparql) <= _MAX_CACHED_QUERY_CHARS else self._split
+        parts = split(sparql, Prologue.get_cached(config.base_iri, config.prefixes))
+        return _Plan(parts.sparql, _list_reads(parts, histories, now_us), now_us)
 
     def _split(self, sparql: str, defaults: Prologue) -> SplitQuery:
         check_query_limits(sparql, self._limits)
         return split_query(sparql, defaults)
 
-    async def _run_with_tables(
-        self, query: Query, parts: SplitQuery, start_query: QueryStarter, started_at: float
+    async def _run_plan(
+        self, query: Query, plan: _Plan, start_query: QueryStarter, started_at: float
     ) -> QueryResultStream:
-        now_us = time.time_ns() // 1000
-        rights = Rights(readable_graphs=query.readable_graphs)
-        histories = {name: each for name, each in self._get_histories().items() if each.is_readable_with(rights)}
-        reads = await self._threads.run(lambda _: _list_reads(parts, histories, now_us))
+        sparql, reads, now_us = plan
 
         async def start_with_keys(keys: dict[str, set[Term]]) -> QueryResultStream:
             rows = await self._threads.run(partial(read_tables, reads, keys, now_us))
             tables = QueryTables(rows, keys, now_us * 1000, started_at)
-            return await start_query(replace(query, sparql=parts.sparql, original_sparql=query.sparql, tables=tables))
+            return await start_query(replace(query, sparql=sparql, original_sparql=query.sparql, tables=tables))
 
         keys_queries = {text for read in reads for text in read.list_keys_queries().values()}
         keys: dict[str, set[Term]] = {}
