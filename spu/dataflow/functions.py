@@ -65,7 +65,7 @@ _TIMESTAMP_PARTS = {
     "HOURS": slice(11, 13),
     "MINUTES": slice(14, 16),
 }
-ACCESSORS = frozenset({"STR", *_TIMESTAMP_PARTS})
+ACCESSORS = frozenset({"STR", "DATATYPE", *_TIMESTAMP_PARTS})
 
 _RESOURCE_TYPES = (NamedNode, BlankNode)
 _MAX_REMEMBERED_VALUES, _MAX_REMEMBERED_CHARS = 10_000, 400
@@ -337,6 +337,8 @@ def get_accessor(name: str) -> Callable[[Run, Term | None], Term | None]:
     def read(run: Run, term: Term | None) -> Term | None:
         if term is None:
             return None
+        if name == "DATATYPE":
+            return term.datatype if isinstance(term, Literal) else None
         if isinstance(term, NamedNode | Literal):
             if span is None:
                 return Literal(term.value)

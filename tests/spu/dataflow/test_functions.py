@@ -12,7 +12,7 @@ from support.examples import examples
 from support.plans import find_label
 
 from triplewire.broker.model import Query
-from triplewire.spu.dataflow.functions import ARITHMETIC_OPERATORS, COMPARISONS, TYPE_TESTS
+from triplewire.spu.dataflow.functions import ACCESSORS, ARITHMETIC_OPERATORS, COMPARISONS, TYPE_TESTS
 
 
 def typed(datatype, texts):
@@ -50,7 +50,7 @@ BINARY_EXPRESSIONS = [
     *("COALESCE(?a, ?b)", "COALESCE(?a / ?b, ?a)", "IF(?a, ?b, ?a)", "!(?a < ?b) || ?a"),
 ]
 UNARY_EXPRESSIONS = [
-    *(f"{name}(?a)" for name in (*TYPE_TESTS, "BOUND", "isNumeric")),
+    *(f"{name}(?a)" for name in (*TYPE_TESTS, *sorted(ACCESSORS), "BOUND", "isNumeric")),
     *("!?a", "!(!?a)", "-?a", "+?a", "IF(?a, 1, 2)", "?a IN ()", "?a NOT IN ()", "?a = ?a", "?a <= ?a", "?a != ?a"),
     *("sameTerm(?a, ?a)", "?a && true", "?a || false", "?a = :a", "?a > 0.1", "?a = 'a'", "?a * 1", "COALESCE()"),
 ]
@@ -145,3 +145,10 @@ def test_floating_point_results_have_the_last_digit_of_the_store(text, datatype,
     triples = (f":s{position} :a '{number!r}'^^xsd:{datatype}" for position, number in enumerate(numbers))
     assert core.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
     core.assert_results_are_current()
+
+
+@pytest.mark.parametrize(
+    "operand", ["'1'^^xsd:int", "STRDT('1', xsd:int)", "STRDT(STR(?a), xsd:dateTimeStamp)", "?a / 2"]
+)
+def test_datatype_of_a_term_that_is_not_stored_is_that_of_the_store(operand):
+    assert_values_match_store(f"DATATYPE({operand})", [(term,) for term in TERMS])
