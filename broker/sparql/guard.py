@@ -115,6 +115,7 @@ class _JoinScopeCounters:
     is_optional: bool = False
     join_count: int = 0
     join_and_optional_count: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
+    largest_optional_join_count: int = 0  # the `join_and_optional_count` of the largest OPTIONAL in this scope
     pattern_and_operator_count: int = 0  # patterns and operators, including those of nested scopes
     # Values of VALUES and the cost of path steps, including those of nested scopes.
     values_and_path_cost: int = 0
@@ -319,7 +320,10 @@ class ComplexityMeter:
         outer.pattern_and_operator_count += scope.pattern_and_operator_count
         outer.values_and_path_cost += scope.values_and_path_cost
         if scope.is_optional:
-            outer.join_and_optional_count += scope.join_and_optional_count + 1
+            # Oxigraph orders the joins of each OPTIONAL separately, so only the largest counts with all its joins.
+            growth = max(scope.join_and_optional_count - outer.largest_optional_join_count, 0)
+            outer.largest_optional_join_count += growth
+            outer.join_and_optional_count += growth + 1
         else:
             self._add_planning_cost(scope)
 

@@ -169,6 +169,9 @@ JOINS: dict[str, Family] = {
 # Many scopes that stand in or around each other: each is within its limit, and all together take long.
 TOGETHER: dict[str, Family] = {
     "large OPTIONALs": chain("?s ?p ?o ", f"OPTIONAL {{ {_star_pattern(50)} }} "),
+    "optional columns": chain("?s <p> ?o ", "OPTIONAL { ?s <p0> ?x# . ?x# <p1> ?o ; <p2>/<p> ?y# . } "),
+    "OPTIONALs of small stars": chain("?s <p> ?o ", f"OPTIONAL {{ {_star_pattern(12)} }} "),
+    "OPTIONALs with OPTIONALs": chain("?s <p> ?o ", "OPTIONAL { ?s <p> ?x# " + "OPTIONAL { ?x# <p> ?y# } " * 8 + "} "),
     "large MINUSes": chain("?s ?p ?o ", f"MINUS {{ {_star_pattern(60)} }} "),
     "large UNIONs": chain("{}", f" UNION {{ {_star_pattern(60)} }} "),
     "large sub-SELECTs": chain("", f"{{SELECT ?s {{ {_star_pattern(20)} }}}} "),

@@ -158,6 +158,11 @@ def build_nearby_devices_query(max_hops):
             (f"OPTIONAL {{ ?s <p{number}> ?o{number} . ?o{number} <l> ?l{number} FILTER(lang(?l{number}) = 'en') }}")
             for number in range(25)
         ),
+        "?zone a <Zone> ; <label> ?label . "
+        + " ".join(
+            f"OPTIONAL {{ ?zone <point> ?p{number} . ?p{number} a <K{number}> ; <ref>/<id> ?id{number} . }}"
+            for number in range(30)
+        ),
         " UNION ".join(f"{{ ?s <p{number}> ?o . ?o <q> ?x . ?x a <C{number}> }}" for number in range(100)),
         f"?s ?p ?o FILTER(?o IN ({', '.join(map(str, range(5000)))}))",
         f"?s ?p ?o FILTER(?o NOT IN ({', '.join(f'<http://example.org/a(b)-{number}>' for number in range(5000))}))",
