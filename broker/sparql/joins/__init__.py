@@ -15,6 +15,7 @@ The package uses these terms:
 - An *operand* is one input of a join, such as a triple pattern, a UNION or a VALUES block.
 - A *run* is a series of operands that may be joined in any order. OPTIONAL, BIND and MINUS end a run.
 - A *seed* is an operand that lists the values of a variable. It comes from a FILTER or from a later VALUES block.
+- A *condition* is a test in a FILTER that is likely to remove many rows, such as a threshold.
 - An operand is joined by *lookups*, which evaluate it once for each row so far, or by a *hash join*, which evaluates
   it only once.
 - A variable is *given* if it has a value before the evaluation starts, from the caller or from an enclosing group.
@@ -24,8 +25,9 @@ The package uses these terms:
 
 1. `figures` lists the patterns whose figures the query needs, and the store supplies those (`store/statistics.py`).
 2. `operands` splits each group into runs, and adds the seeds that `seeds` finds.
-3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates`. `scopes` says where
-   lookups would change the results, and `negation` where they can stop at their first match.
+3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates` and `conditions`.
+   `lookahead` lets a run start from an operand of a later run. `scopes` says where lookups would change the results,
+   and `negation` where they can stop at their first match.
 4. `writer` rewrites each group in that order.
 
 A plan needs the figures of all its predicates, because a mixture of figures and guesses can be far worse than either.

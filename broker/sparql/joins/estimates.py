@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.tree import Constant, PredicatePath, PropertyPath
 
+from .conditions import Conditions
 from .figures import Figures, PatternKey, UnnamedGraph, to_graph_key
 from .operands import Pattern
 
@@ -35,23 +36,29 @@ class Binding(NamedTuple):
         is_always_bound: Whether Oxigraph knows that each row binds the variable, and so can use it as a hash key.
         unbound_share: The estimated share of the rows that come from branches of a UNION without the variable. Such a
             row matches every value.
+        is_computed: Whether a BIND computes the value. Each row has one unless the expression fails.
     """
 
     domain: float = 1
     values: tuple[Constant, ...] = ()
     is_always_bound: bool = True
     unbound_share: float = 0
+    is_computed: bool = False
 
 
 Bindings: TypeAlias = Mapping[str, Binding]
 
 
 class Estimate(NamedTuple):
-    """The estimated work and number of rows of one evaluation, and the variables that it binds or restricts."""
+    """The estimated work and number of rows of one evaluation, and the variables that it binds or restricts.
+
+    `applied_conditions` are the conditions by which the number of rows is already reduced.
+    """
 
     work: float
     rows: float
     bindings: Bindings
+    applied_conditions: Conditions = frozenset()
 
 
 def join_bindings(left: Bindings, right: Bindings) -> Bindings:

@@ -17,7 +17,8 @@ from triplewire.broker.sparql.tree import Constant, GroupElement, GroupGraphPatt
 from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
-from .scopes import list_required_variables
+from .conditions import list_selective_tests
+from .scopes import list_mentioned_variables, list_required_variables
 from .seeds import FilterSeed, can_move_values, list_equalities
 
 
@@ -119,7 +120,9 @@ class OperandReader:
         filters = [element for element in elements if isinstance(element.node, tree.Filter)]
         non_filters = [element for element in elements if not isinstance(element.node, tree.Filter)]
         parts: list[list[Operand] | Element] = []
-        for is_run, members in groupby(non_filters, lambda element: _commutes(element.node)):
+        for is_run, members in groupby(
+            _put_arguments_first(non_filters, group), lambda element: _commutes(element.node)
+        ):
             if is_run:
                 parts.append([operand for element in members for operand in self._read_operands(element, group)])
             else:
@@ -161,6 +164,30 @@ def _to_element(node: GroupElement, start: int, end: int) -> Element:
     return Element(node, (start, end), frozenset(tree.variables_in_scope(node)))
 
 
+def _put_arguments_first(elements: list[Element], group: GroupGraphPattern) -> list[Element]:
+    """Move each BIND that gives a condition a constant, such as a search word, to the start of its group."""
+    if not any(map(_binds_constant, elements)) or any(element.is_ordered_subselect for element in elements):
+        return elements
+    tested = set[str]().union(*(test.variables for test in list_selective_tests(group)))
+    arguments: list[Element] = []
+    others: list[Element] = []
+    for element in elements:
+        if _binds_constant(element) and element.variables <= tested:
+            arguments.append(element)
+        else:
+            others.append(element)
+            tested -= list_mentioned_variables(element.node)  # this element must not see the value of a later BIND
+    return arguments + others
+
+
+def _binds_constant(element: Element) -> bool:
+    """Check that an element is a BIND that gives all rows the same value."""
+    match element.node:
+        case tree.Bind(expression):
+            return not (expression.variables or expression.exists_patterns or tree.calls_volatile_function(expression))
+    return False
+
+
 def _commutes(node: GroupElement) -> bool:
     return not isinstance(node, tree.OptionalPattern | tree.Bind | tree.Minus)
 
@@ -183,7 +210,7 @@ def _add_seeds(operands: GroupOperands, trailing_values: tree.Values | None) -> 
         if isinstance(run, Element):
             in_scope |= run.variables
             continue
-        required = set[str]().union(*map(_list_required_variables, run))
+        required = set[str]().union(*map(list_matched_variables, run))
         new_variables = required - in_scope
         run += [seed for seed in equalities if seed.variable in new_variables]
         skipped: list[GroupElement] = []  # the OPTIONAL, BIND and MINUS elements that a VALUES block would move past
@@ -214,5 +241,6 @@ def _is_seed(
     )
 
 
-def _list_required_variables(operand: Operand) -> AbstractSet[str]:
+def list_matched_variables(operand: Operand) -> AbstractSet[str]:
+    """Return the variables that each row of an operand binds by a triple pattern."""
     return list_required_variables(operand.node) if isinstance(operand, Element) else list_variables(operand)

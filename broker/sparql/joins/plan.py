@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import GroupGraphPattern, Values
 
+from .conditions import Conditions
 from .estimates import Estimate
 from .operands import Element, Operand
 
@@ -27,11 +28,15 @@ class Step(NamedTuple):
         operand: The right side of the join. A list is a sub-plan, which is evaluated on its own for a hash join.
         method: How the operand is combined with the rows of the earlier steps.
         inner_plans: The plans of the groups inside the operand.
+        early_conditions: The conditions to apply after this step, which Oxigraph itself would apply last.
+        rows: The estimated number of rows that pass the early conditions.
     """
 
     operand: Operand | list[Step]
     method: JoinMethod
     inner_plans: tuple[GroupPlan, ...] = ()
+    early_conditions: Conditions = frozenset()
+    rows: float = 0
 
 
 class GroupPlan(NamedTuple):

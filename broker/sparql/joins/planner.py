@@ -13,16 +13,19 @@ from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import GroupGraphPattern, Select
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
+from .conditions import Conditions, list_selective_tests
 from .estimates import Binding, Bindings, Estimate, PatternEstimator, estimate_matches_per_row
 from .figures import Figures, PatternKey
+from .lookahead import list_movable_operands, order_run_with_lookahead
 from .negation import find_negations
 from .operands import Element, GroupOperands, Operand, OperandReader, Pattern, list_variables
 from .plan import GroupPlan, JoinMethod, Step
 from .scopes import is_safe_in_lateral, list_inner_groups, list_mentioned_variables
-from .search import OperandPlan, PartialPlan, order_run
+from .search import OperandPlan, PartialPlan
 from .seeds import FilterSeed, list_sample_values
 
-_MAX_TRIED_JOINS = 10_000  # about a tenth of a second
+_MAX_TRIED_JOINS = 15_000  # about 0.15 s
+_MAX_TRIED_JOINS_FOR_LOOKAHEAD = 2500  # a large query needs the rest to get a plan at all
 # A plan is shared by all queries that differ only in their constants, so the number after LIMIT is unknown.
 _ASSUMED_LIMIT = 100
 _ASSUMED_SERVICE_ROWS = 100
@@ -34,10 +37,17 @@ class TooManyJoinOrders(Exception):
 
 
 class _OuterScope(NamedTuple):
-    """The variables that have values from outside a group, and whether the group is inside EXISTS."""
+    """The surroundings of a group.
+
+    Attributes:
+        given: The variables that have values from outside the group.
+        is_in_exists: Whether the group is inside EXISTS.
+        conditions: The conditions of enclosing groups, which Oxigraph moves into this one.
+    """
 
     given: Bindings
     is_in_exists: bool
+    conditions: Conditions = frozenset()
 
 
 class JoinPlanner:
@@ -62,10 +72,11 @@ class JoinPlanner:
         self._merges_graphs = merges_graphs
         self._operand_reader = OperandReader(contexts)
         self._estimator = PatternEstimator(figures)
+        self._has_figures = figures is not None
         self._tried_join_count = 0
         self._operands_by_offset: dict[int, GroupOperands] = {}
         self._variables_by_offset: dict[int, set[str]] = {}
-        self._plan_cache: dict[tuple[int, bool, frozenset[tuple[str, Binding]]], GroupPlan] = {}
+        self._plan_cache: dict[tuple[int, bool, Conditions, frozenset[tuple[str, Binding]]], GroupPlan] = {}
         self._can_look_up_element = cache(_can_look_up_element)
 
     def plan_query(self, given: Iterable[str]) -> list[GroupPlan]:
@@ -106,14 +117,16 @@ class JoinPlanner:
             self._variables_by_offset[offset] = list_mentioned_variables(group)
         graph_name = self._operand_reader.get_graph_name(group)
         # Keep only what can affect the plan, so that more calls hit the cache.
+        conditions = frozenset(each for each in outer.conditions if each & self._variables_by_offset[offset])
+        variables = self._variables_by_offset[offset].union(*conditions)
         given = {
             name: Binding(_round_domain(binding.domain), binding.values)
             for name, binding in outer.given.items()
-            if name in self._variables_by_offset[offset] or name == graph_name
+            if name in variables or name == graph_name
         }
-        key = offset, outer.is_in_exists, frozenset(given.items())
+        key = offset, outer.is_in_exists, conditions, frozenset(given.items())
         if key not in self._plan_cache:
-            self._plan_cache[key] = self._build_group_plan(group, outer._replace(given=given))
+            self._plan_cache[key] = self._build_group_plan(group, outer._replace(given=given, conditions=conditions))
         return self._plan_cache[key]
 
     def _build_group_plan(self, group: GroupGraphPattern, outer: _OuterScope) -> GroupPlan:
@@ -121,7 +134,10 @@ class JoinPlanner:
             case [tree.SubSelect(select)]:
                 columns = _list_plain_columns(select)
                 given = {name: binding for name, binding in outer.given.items() if name in columns}
-                estimate, inner_plans = self._plan_select(select, outer._replace(given=given))
+                conditions: Conditions = frozenset()
+                if not select.is_aggregate and not select.has_limit_or_offset:
+                    conditions = frozenset(filter(columns.issuperset, outer.conditions))
+                estimate, inner_plans = self._plan_select(select, outer._replace(given=given, conditions=conditions))
                 return GroupPlan(group, (), [], inner_plans, estimate)
         if group.start_offset not in self._operands_by_offset:
             self._operands_by_offset[group.start_offset] = self._operand_reader.read_group(group, None)
@@ -129,19 +145,35 @@ class JoinPlanner:
         # The `FILTER(!BOUND(?x))` of each OPTIONAL that may become NOT EXISTS, by the identity of the OPTIONAL
         negations = {id(optional): filter_ for optional, filter_ in find_negations(group.elements, self._parsed)}
         filters = operands.filters
-        plan = PartialPlan.start(outer.given, can_hash=not outer.is_in_exists)
-        for part in operands.parts:
+        plan = PartialPlan.start(outer.given, self._list_conditions(group, outer), can_hash=not outer.is_in_exists)
+        moved: set[Operand] = set()  # the operands that an earlier run has joined
+        for position, part in enumerate(operands.parts):
             if not isinstance(part, Element):
-                plan = order_run(plan, part, self._join)
+                run = [operand for operand in part if operand not in moved]
+                later = [operand for operand in self._look_ahead(operands, position) if operand not in moved]
+                plan, newly_moved = order_run_with_lookahead(plan, run, later, self._join)
+                moved.update(newly_moved)
             elif isinstance(part.node, tree.OptionalPattern):
                 plan = self._add_optional(plan, part, is_negated=id(part.node) in negations)
                 if plan.steps[-1].method is JoinMethod.NOT_EXISTS:
                     filters = [element for element in filters if element.node is not negations[id(part.node)]]
             else:
                 plan = self._add_bind_or_minus(plan, part)
-        conditions = [element.node.expression for element in filters if isinstance(element.node, tree.Filter)]
-        exists_plans = self._plan_expressions(conditions, plan.bindings)
-        return GroupPlan(group, plan.steps, filters, exists_plans, plan.summarize())
+        expressions = [element.node.expression for element in filters if isinstance(element.node, tree.Filter)]
+        exists_plans = self._plan_expressions(expressions, plan.bindings)
+        return GroupPlan(group, plan.finish_steps(), filters, exists_plans, plan.summarize())
+
+    def _list_conditions(self, group: GroupGraphPattern, outer: _OuterScope) -> Conditions:
+        """List the conditions that the plan of a group should apply early."""
+        if outer.is_in_exists or not self._has_figures:  # inside EXISTS, Oxigraph applies each FILTER last
+            return frozenset()
+        return outer.conditions | {frozenset(test.variables) for test in list_selective_tests(group)}
+
+    def _look_ahead(self, operands: GroupOperands, position: int) -> list[Operand]:
+        """List the operands of later runs that the search should try in the run at `position`."""
+        if not self._has_figures or self._tried_join_count > _MAX_TRIED_JOINS_FOR_LOOKAHEAD:
+            return []
+        return list_movable_operands(operands, position)
 
     def _plan_expressions(self, expressions: Iterable[tree.Expression], bindings: Bindings) -> tuple[GroupPlan, ...]:
         """Plan each EXISTS in some expressions, which are evaluated for rows that have the `bindings`."""
@@ -155,7 +187,7 @@ class JoinPlanner:
         (group,) = list_inner_groups(optional.node)
         inner = self._plan_group(group, _OuterScope(plan.given, is_in_exists=not plan.can_hash))
         method = JoinMethod.HASH_JOIN
-        work, matches, _ = plan.estimate_hash_join(inner.estimate)
+        work, matches, *_ = plan.estimate_hash_join(inner.estimate)
         if is_negated or (plan.steps and self._can_look_up(optional, plan)):
             lookup = self._plan_group(group, _OuterScope(plan.bindings, is_in_exists=is_negated or not plan.can_hash))
             lookup_work = plan.estimate_work_of_lookups(lookup.estimate)
@@ -182,7 +214,9 @@ class JoinPlanner:
                 added = Estimate(0, 1, {name: Binding(values=(constant,))})
             case tree.Bind(expression, name):
                 inner_plans = self._plan_expressions([expression], plan.bindings)
-                added = Estimate(plan.rows, 1, {name: Binding(max(plan.rows, 1), is_always_bound=False)})
+                added = Estimate(
+                    plan.rows, 1, {name: Binding(max(plan.rows, 1), is_always_bound=False, is_computed=True)}
+                )
             case node:
                 assert isinstance(node, tree.Minus)
                 outer = _OuterScope(plan.given, is_in_exists=not plan.can_hash)
@@ -241,7 +275,7 @@ class JoinPlanner:
                 bindings = dict.fromkeys(operand.variables, Binding(_ASSUMED_SERVICE_ROWS))
                 return OperandPlan(Estimate(_ASSUMED_SERVICE_ROWS, _ASSUMED_SERVICE_ROWS, bindings))
         # What remains is a UNION, a GRAPH or a nested group. The last two count as a UNION with one branch.
-        outer = _OuterScope(given, is_in_exists=not plan.can_hash)
+        outer = _OuterScope(given, is_in_exists=not plan.can_hash, conditions=plan.conditions - plan.applied_conditions)
         branches = tuple(self._plan_group(group, outer) for group in list_inner_groups(operand.node))
         return OperandPlan(_estimate_union([branch.estimate for branch in branches], operand.variables), branches)
 
@@ -290,7 +324,8 @@ def _estimate_union(branches: list[Estimate], variables: Iterable[str]) -> Estim
         )
         domain = max((part.domain for part in parts), default=1)
         bindings[name] = Binding(domain, values, is_always_bound, unbound_rows / rows if parts and rows else 0)
-    return Estimate(sum(branch.work for branch in branches), rows, bindings)
+    applied = frozenset.intersection(*(branch.applied_conditions for branch in branches))
+    return Estimate(sum(branch.work for branch in branches), rows, bindings, applied)
 
 
 def _estimate_select(select: Select, where: Estimate) -> Estimate:
@@ -308,4 +343,6 @@ def _estimate_select(select: Select, where: Estimate) -> Estimate:
     if select.limit is not None:
         rows = min(rows, _ASSUMED_LIMIT)
     unknown = Binding(max(rows, 1), is_always_bound=False)
-    return Estimate(where.work + where.rows, rows, {name: where.bindings.get(name, unknown) for name in columns})
+    bindings = {name: where.bindings.get(name, unknown) for name in columns}
+    applied = where.applied_conditions if rows == where.rows else frozenset()
+    return Estimate(where.work + where.rows, rows, bindings, applied)

@@ -6,17 +6,25 @@ components that add the fewest rows for their work come first.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple, TypeAlias
 
+from triplewire.broker.sparql.tree import Values
+
+from .conditions import Condition, Conditions, estimate_kept_share
 from .estimates import Bindings, Estimate, estimate_matches_per_row, join_bindings
 from .operands import Element, Operand, list_variables, split_into_components
 from .plan import GroupPlan, JoinMethod, Step
 
 _BEAM_WIDTH = 4  # the number of partial orders that the search keeps after each round
+_MAX_BEAM_WIDTH = 6  # including the orders that it keeps for their conditions
 # Lookups stream their rows, and a wrong estimate harms them less. So a hash join must be cheaper by this factor.
 _HASH_JOIN_PENALTY = 3
 _WORK_OF_COMPARISON = 0.3  # of two rows in a hash join; an index lookup, or reading a quad, costs 1
+_WORK_OF_TEST = 1  # of one row by a condition
+# The estimates let each word of a list match half of the rows, which overrates the plan that searches first.
+_WORD_LIST_BONUS = 2
+_MIN_GROWTH_AFTER_EARLY_CONDITION = 2  # the rows that pass are tested again, and a test can be expensive
 
 
 class PartialPlan(NamedTuple):
@@ -26,43 +34,65 @@ class PartialPlan(NamedTuple):
         given: The variables that have values from outside the group.
         bindings: The given variables, and those of the steps.
         can_hash: Whether Oxigraph uses hash tables in this group. Inside EXISTS, it compares all pairs of rows.
+        conditions: The conditions that are applied as soon as the steps have bound their variables.
         scope: The variables that the steps can bind.
         steps: The steps so far.
         work: The estimated index lookups and quads read of all steps.
         rows: The estimated number of rows after the last step.
+        applied_conditions: The conditions that those rows have passed, including the conditions of inner groups.
     """
 
     given: Bindings
     bindings: Bindings
     can_hash: bool
+    conditions: Conditions
     scope: frozenset[str] = frozenset()
     steps: tuple[Step, ...] = ()
     work: float = 0
     rows: float = 1
+    applied_conditions: Conditions = frozenset()
 
     @classmethod
-    def start(cls, given: Bindings, *, can_hash: bool) -> PartialPlan:
+    def start(cls, given: Bindings, conditions: Conditions, *, can_hash: bool) -> PartialPlan:
         """Return the plan of a group before its first step."""
-        return cls(given, given, can_hash)
+        return cls(given, given, can_hash, conditions)
 
     def add_step(self, step: Step, variables: frozenset[str], added: Estimate) -> PartialPlan:
         """Return a copy of the plan with another step, which can bind `variables`.
 
         `added.work` is the step's work for all rows together, and `added.rows` is its number of matches for each row.
         """
-        return PartialPlan(
+        rows = self.rows * added.rows
+        applied = self.applied_conditions
+        if added.applied_conditions:
+            # Both sides can have applied the same condition, so replace their shares with the combined one.
+            rows /= estimate_kept_share(applied) * estimate_kept_share(added.applied_conditions)
+            applied |= added.applied_conditions
+            rows *= estimate_kept_share(applied)
+        longer = PartialPlan(
             self.given,
             join_bindings(self.bindings, added.bindings),
             self.can_hash,
+            self.conditions,
             self.scope | variables,
             (*self.steps, step),
             self.work + added.work,
-            self.rows * added.rows,
+            rows,
+            applied,
+        )
+        return _apply_conditions(longer) if self.conditions else longer
+
+    def finish_steps(self) -> tuple[Step, ...]:
+        """Return the steps of a complete plan, with only those early conditions after which the rows multiply."""
+        max_rows = self.rows / _MIN_GROWTH_AFTER_EARLY_CONDITION
+        return tuple(
+            step if step.rows < max_rows else step._replace(early_conditions=frozenset()) for step in self.steps
         )
 
     def summarize(self) -> Estimate:
         """Return the estimate of one evaluation of the steps."""
-        return Estimate(max(self.work, 1), self.rows, {name: self.bindings[name] for name in self.scope})
+        bindings = {name: self.bindings[name] for name in self.scope}
+        return Estimate(max(self.work, 1), self.rows, bindings, self.applied_conditions)
 
     def estimate_work_of_lookups(self, lookup: Estimate) -> float:
         """Estimate the work of repeating the evaluation `lookup` for each row of the plan."""
@@ -79,9 +109,8 @@ class PartialPlan(NamedTuple):
         # Without a hash key, Oxigraph compares each row with all rows of the right side.
         candidates_per_row = matches if has_key and self.can_hash else standalone.rows
         comparisons = max(self.rows, 1) * (1 + candidates_per_row)
-        return Estimate(
-            standalone.work + standalone.rows + _WORK_OF_COMPARISON * comparisons, matches, standalone.bindings
-        )
+        work = standalone.work + standalone.rows + _WORK_OF_COMPARISON * comparisons
+        return standalone._replace(work=work, rows=matches)
 
     def prefers_hash_join(self, standalone: Estimate, lookup_work: float) -> bool:
         """Return whether a hash join with the right side `standalone` beats lookups that take `lookup_work` in all."""
@@ -91,6 +120,25 @@ class PartialPlan(NamedTuple):
 
     def _list_shared_variables(self, standalone: Estimate) -> list[str]:
         return [name for name in standalone.bindings if name in self.scope and name not in self.given]
+
+
+def _apply_conditions(plan: PartialPlan) -> PartialPlan:
+    """Return a plan with the work and the rows that it has after the conditions that its last step makes testable."""
+    testable: set[Condition] = set()
+    early: set[Condition] = set()
+    for condition in filter(set(plan.bindings).issuperset, plan.conditions - plan.applied_conditions):
+        uncertain = [plan.bindings[name] for name in condition if not plan.bindings[name].is_always_bound]
+        if all(binding.is_computed for binding in uncertain):
+            testable.add(condition)
+            if uncertain:
+                early.add(condition)
+    if not testable:
+        return plan
+    applied = plan.applied_conditions | testable
+    rows = plan.rows / estimate_kept_share(plan.applied_conditions) * estimate_kept_share(applied)
+    last_step = plan.steps[-1]._replace(early_conditions=frozenset(early), rows=rows)
+    work = plan.work + _WORK_OF_TEST * plan.rows
+    return plan._replace(steps=(*plan.steps[:-1], last_step), work=work, rows=rows, applied_conditions=applied)
 
 
 class OperandPlan(NamedTuple):
@@ -116,9 +164,25 @@ def order_run(plan: PartialPlan, operands: Sequence[Operand], join: JoinFunction
     components = split_into_components(remaining, plan.bindings.keys())
     if len(components) > 1:
         components.sort(key=lambda component: _rank_component(plan, _order_component(plan, component, join)))
+    by_rank = plan
     for component in components:
-        plan = _join_component(plan, component, join)
-    return plan
+        by_rank = _join_component(by_rank, component, join)
+    # The rank of a list of search words does not show that it lets another component apply its condition early.
+    word_lists = [component for component in components if _is_word_list(component, plan.conditions)]
+    if not word_lists:
+        return by_rank
+    words_first = plan
+    for component in sorted(components, key=lambda component: component not in word_lists):
+        words_first = _order_component(words_first, component, join)
+    return words_first if estimate_cost(words_first) < _WORD_LIST_BONUS * estimate_cost(by_rank) else by_rank
+
+
+def _is_word_list(component: list[Operand], conditions: Conditions) -> bool:
+    """Check whether a component is only a VALUES block, which a condition compares with other variables."""
+    match component:
+        case [Element(Values(variables))]:
+            return any(condition & variables and condition - variables for condition in conditions)
+    return False
 
 
 def _rank_component(before: PartialPlan, after: PartialPlan) -> float:
@@ -132,19 +196,26 @@ def _join_component(plan: PartialPlan, operands: list[Operand], join: JoinFuncti
     is_cross_product = all(plan.scope.isdisjoint(list_variables(operand)) for operand in operands)
     if not plan.steps or (len(operands) == 1 and not is_cross_product):
         return one_by_one
-    empty_plan = PartialPlan.start(plan.given, can_hash=plan.can_hash)
+    empty_plan = PartialPlan.start(plan.given, plan.conditions, can_hash=plan.can_hash)
     standalone = _order_component(empty_plan, operands, join)
-    estimate = standalone.summarize()
-    if not standalone.steps or not plan.prefers_hash_join(estimate, one_by_one.work - plan.work):
-        return one_by_one
-    step = Step(list(standalone.steps), JoinMethod.HASH_JOIN)
-    work = plan.work + plan.estimate_hash_join(estimate).work
-    return one_by_one._replace(steps=(*plan.steps, step), work=work)  # both methods give the same rows and bindings
+    return _try_hash_join(plan, standalone, one_by_one) or one_by_one
+
+
+def _try_hash_join(left: PartialPlan, right: PartialPlan, by_lookups: PartialPlan) -> PartialPlan | None:
+    """Return the hash join of two plans, or None unless it beats `by_lookups`, a plan of the same operands."""
+    estimate = right.summarize()
+    hash_join = left.estimate_hash_join(estimate)
+    joined = left.add_step(Step(list(right.steps), JoinMethod.HASH_JOIN), right.scope, hash_join)
+    work_of_tests = joined.work - left.work - hash_join.work  # for the conditions that need both sides
+    if not right.steps or not left.prefers_hash_join(estimate, by_lookups.work - left.work - work_of_tests):
+        return None
+    return by_lookups._replace(steps=joined.steps, work=joined.work)  # both methods give the same rows and bindings
 
 
 def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunction) -> PartialPlan:
     """Order operands by a beam search: each round extends the few cheapest orders by one more operand."""
     plans = {frozenset[int](): plan}  # by the positions of the operands that each plan has joined
+    partial_orders: dict[frozenset[int], PartialPlan] = {}  # the candidates of all rounds
     for _ in operands:
         candidates: dict[frozenset[int], PartialPlan] = {}
         for joined, shorter in plans.items():
@@ -157,14 +228,51 @@ def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunct
                 if is_cross_product and longer.rows > shorter.rows:
                     continue
                 key = joined | {position}
-                if key not in candidates or _estimate_cost(longer) < _estimate_cost(candidates[key]):
+                if key not in candidates or estimate_cost(longer) < estimate_cost(candidates[key]):
                     candidates[key] = longer
-        # The sort is stable, so the order of the text decides a tie.
-        cheapest_first = sorted(candidates.items(), key=lambda item: _estimate_cost(item[1]))
-        plans = dict(cheapest_first[:_BEAM_WIDTH])
+        partial_orders.update(candidates)
+        plans = _select_beam(candidates)
     (best,) = plans.values()  # after the last round, the only key is the set of all positions
-    return best
+    if plan.steps:
+        return best  # each order begins with those steps, so no two can be joined
+    return min([best, *_join_halves(partial_orders, best, len(operands))], key=estimate_cost)
 
 
-def _estimate_cost(plan: PartialPlan) -> float:
+def _join_halves(
+    orders: dict[frozenset[int], PartialPlan], best: PartialPlan, operand_count: int
+) -> Iterator[PartialPlan]:
+    """Yield the hash joins that beat the `best` order, each of an order with a condition and one of the other operands.
+
+    Such a join is cheap whether the condition keeps few rows or all, and also if the other half has a condition too.
+    """
+    all_positions = frozenset(range(operand_count))
+    for positions, filtered in orders.items():
+        if not filtered.applied_conditions:
+            continue
+        rest = orders.get(all_positions - positions)
+        # The rest is evaluated in full even if hardly any row passes the condition, so it must be the cheaper half.
+        if rest is None or rest.work > filtered.work:
+            continue
+        if joined := _try_hash_join(filtered, rest, best):
+            # Oxigraph stores the left side and streams the right one, which a LIMIT can then stop early.
+            yield joined._replace(steps=(*rest.steps, Step(list(filtered.steps), JoinMethod.HASH_JOIN)))
+
+
+def _select_beam(candidates: dict[frozenset[int], PartialPlan]) -> dict[frozenset[int], PartialPlan]:
+    """Select the cheapest orders, and also the cheapest one that has applied each condition.
+
+    A scan for the rows that pass a condition pays off only in later rounds, so small patterns would crowd it out.
+    """
+    beam: dict[frozenset[int], PartialPlan] = {}
+    applied: Conditions = frozenset()
+    # The sort is stable, so the order of the text decides a tie.
+    for joined, plan in sorted(candidates.items(), key=lambda item: estimate_cost(item[1])):
+        if len(beam) < _BEAM_WIDTH or (len(beam) < _MAX_BEAM_WIDTH and plan.applied_conditions - applied):
+            beam[joined] = plan
+            applied |= plan.applied_conditions
+    return beam
+
+
+def estimate_cost(plan: PartialPlan) -> float:
+    """Estimate the cost by which partial plans are compared."""
     return plan.work + plan.rows  # each row will need at least one more lookup

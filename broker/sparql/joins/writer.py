@@ -8,7 +8,7 @@ again for each row of the other. It never does that with a side that has a MINUS
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
@@ -16,6 +16,7 @@ from triplewire.broker.sparql.placeholders import ABSENT_IRI
 from triplewire.broker.sparql.tree import GroupGraphPattern, Select
 from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewriter
 
+from .conditions import Conditions, list_selective_tests
 from .operands import Element, Operand, Pattern
 from .plan import GroupPlan, JoinMethod, Step
 from .seeds import FilterSeed
@@ -75,7 +76,12 @@ class PlanWriter:
         plan = self._plan_by_offset.get(group.start_offset)
         if plan is None or not plan.steps:
             return
-        parts = [self._format_steps(plan.steps), *map(self._get_text, plan.filters)]
+        parts: list[str] = []
+        for step in plan.steps:
+            parts.append(self._format_step(step))
+            if step.early_conditions:
+                parts = ["{", *parts, *self._format_early_filters(group, step.early_conditions), "}"]
+        parts += map(self._get_text, plan.filters)
         if plan.is_joined_with_values:
             parts.append(_BARRIER)
         self._rewriter.replace(group.start_offset + 1, group.end_offset - 1, " ".join(parts))
@@ -83,8 +89,12 @@ class PlanWriter:
             # A block with one empty row changes no result.
             self._rewriter.replace(block.start_offset, block.end_offset, "VALUES ( ) { ( ) }")
 
-    def _format_steps(self, steps: Sequence[Step]) -> str:
-        return " ".join(map(self._format_step, steps))
+    def _format_early_filters(self, group: GroupGraphPattern, conditions: Conditions) -> Iterator[str]:
+        for test in list_selective_tests(group):
+            if frozenset(test.variables) in conditions:
+                # If a BIND has failed, a later step can still bind its variable. The original FILTER then decides.
+                is_unbound = " || ".join(f"! BOUND ( ?{name} )" for name in sorted(test.variables))
+                yield f"FILTER ( {is_unbound} || {self._rewriter.text_of(test)} )"
 
     def _format_step(self, step: Step) -> str:
         match step.method, step.operand:
@@ -95,7 +105,7 @@ class PlanWriter:
                     self._rewriter.enclose_content(group, "", _BARRIER)
                 return self._get_text(optional)
         if isinstance(step.operand, list):
-            text = self._format_steps(step.operand)
+            text = " ".join(map(self._format_step, step.operand))
         else:
             text = self._format_operand(step.operand)
         if step.method is JoinMethod.HASH_JOIN:

@@ -17,8 +17,9 @@ from support.join_plans import create_supply, measure, translate, translate_with
 
 from triplewire.broker.sparql.joins.figures import Figures
 
-PREFIX = "PREFIX : <urn:> "
+PREFIX = "PREFIX : <urn:> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 DEVICES, ROOMS, FLOORS = 200, 50, 10
+READINGS = 200
 # For each predicate: the kinds of its subjects and objects, the number of objects, and whether a few are most common.
 PREDICATES = {
     "a": ("device", "class", 6, True),
@@ -45,6 +46,7 @@ class Site:
             for predicate, (subject, kind, count, is_skewed) in PREDICATES.items()
             for number in range(SUBJECT_COUNTS[subject])
         ]
+        lines += map(describe_reading, range(READINGS))
         self._folder = folder
         self._store = Store(folder / "original")
         self._store.load(PREFIX + "\n".join(lines), RdfFormat.TURTLE)
@@ -59,6 +61,10 @@ class Site:
         output = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
         return sum_rows(json.loads(explanation.read_text())["plan"]), sorted(output.splitlines())
 
+    def count_planned_work(self, where):
+        query = f"{PREFIX} SELECT (COUNT(*) AS ?n) {{ {where} }}"
+        return self.count_work(translate(query, measure(self._supply)))[0]
+
     def compare(self, where, *, has_figures=True):
         """Return the work of the planned query and of the unplanned one."""
         query = f"{PREFIX} SELECT (COUNT(*) AS ?n) {{ {where} }}"
@@ -66,6 +72,11 @@ class Site:
         own_work, own_rows = self.count_work(translate_without_plan(query))
         assert planned_rows == own_rows, where
         return planned_work, own_work
+
+
+def describe_reading(number):
+    time = f"'2020-01-01T{number // 60:02}:{number % 60:02}:00Z'^^xsd:dateTime"
+    return f":reading{number} :by :device{number % DEVICES} ; :value {number} ; :at {time} ; :note 'note {number}!' ."
 
 
 def draw_object(rng, count, is_skewed):
@@ -144,6 +155,72 @@ def test_random_joins_without_figures_take_no_more_work_than_in_oxigraph(site, s
 def test_work_is_linear_where_a_wrong_order_is_quadratic(site, where):
     planned_work, _ = site.compare(where)
     assert planned_work < 40 * DEVICES
+
+
+# Pairs each reading with the about 80 devices that have the same vendor as its own.
+PEERS = "?r :by ?d . ?d :vendor ?vendor . ?peer :vendor ?vendor ; :in ?room ; :unit ?unit ; :state ?state ."
+LATE, MIDNIGHT = "'2020-01-01T03:17:00Z'^^xsd:dateTime", "'2020-01-01T00:00:00Z'^^xsd:dateTime"
+# Each pattern has a `#`, a constant for it that keeps a few readings, and one that keeps nearly all.
+FILTERED_JOINS = {
+    "threshold": (f"?r :value ?x FILTER(?x > #) {PEERS}", "197", "1"),
+    "range": (f"{PEERS} ?r :value ?x FILTER(?x >= 5 && ?x < #)", "7", "199"),
+    "outside a range": (f"{PEERS} ?r :value ?x FILTER(?x < 1 || ?x > #)", "198", "3"),
+    "converted value": (f"?r :value ?x BIND(?x + 273 AS ?y) {PEERS} FILTER(?y > #)", "470", "274"),
+    "stored limit": (f"{PEERS} ?r :value ?x . # :value ?max FILTER(?x > ?max)", ":reading197", ":reading1"),
+    "time": (f"{PEERS} ?r :at ?t FILTER(?t > #)", LATE, MIDNIGHT),
+    "computed time": (
+        f"BIND(# - 'PT1M'^^xsd:dayTimeDuration AS ?since) {PEERS} ?r :at ?t FILTER(?t > ?since)",
+        LATE,
+        MIDNIGHT,
+    ),
+    "text": (f"{PEERS} ?r :note ?text FILTER(CONTAINS(LCASE(?text), #))", "' 77!'", "'note'"),
+    "regular expression": (f"{PEERS} ?r :note ?text FILTER(REGEX(?text, #))", "' 7[78]!'", "'^note'"),
+    "word from BIND": (f"{PEERS} ?r :note ?text BIND(# AS ?w) FILTER(CONTAINS(?text, ?w))", "' 77!'", "'note'"),
+    "words from VALUES": (
+        f"VALUES ?w {{ # 'x' 'y' }} {PEERS} ?r :note ?text FILTER(CONTAINS(?text, ?w))",
+        "' 77!'",
+        "'note'",
+    ),
+    "filters at both ends": (f"{PEERS} ?r :value ?x FILTER(?x > # && STR(?room) > 'a')", "197", "1"),
+    "inner filter": (f"{{ ?r :value ?x FILTER(?x > #) }} {PEERS}", "197", "1"),
+    "around a UNION": (f"{{ {PEERS} ?r :value ?x }} UNION {{ :reading1 :value ?x }} FILTER(?x > #)", "197", "1"),
+    "around a sub-SELECT": (f"{{ SELECT ?x ?peer {{ {PEERS} ?r :value ?x }} }} FILTER(?x > #)", "197", "1"),
+    "one room": (f"{PEERS} ?d :in :room7 . ?r :value ?x ; :note ?text FILTER(?x > # && ?text > 'a')", "197", "1"),
+}
+
+
+@pytest.mark.parametrize("name", FILTERED_JOINS)
+def test_selective_filter_comes_before_the_joins_that_multiply_rows(site, name):
+    where, rare, _ = FILTERED_JOINS[name]
+    assert site.count_planned_work(where.replace("#", rare)) < 40 * READINGS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", FILTERED_JOINS)
+def test_filter_that_keeps_nearly_all_rows_costs_little_more_than_one_that_the_planner_ignores(site, name):
+    where, _, common = FILTERED_JOINS[name]
+    where = where.replace("#", common)
+    ignored = where.replace("FILTER(", "FILTER COALESCE(")
+    assert site.count_planned_work(where) < 3 * site.count_planned_work(ignored)
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "BIND(?x + 273 AS ?y) ?r :by :device7",
+        "OPTIONAL { ?r :note ?text } ?r :by ?d FILTER(?d = :device7)",
+        "BIND(?x + 273 AS ?y) ?r :by ?d OPTIONAL { ?d :unit ?unit } ?d :in :room7",
+        "MINUS { ?r :value 7 } { ?r :by :device7 } UNION { ?r :by :device8 }",
+    ],
+)
+def test_selective_pattern_of_a_later_run_starts_the_join(site, rest):
+    planned_work, _ = site.compare(f"?r :value ?x {rest}")
+    assert planned_work < READINGS
+
+
+def test_patterns_that_multiply_rows_stay_after_a_minus(site):
+    where = f"?r :value ?x MINUS {{ ?r :value ?y FILTER(?y != 7) }} {PEERS} ?peer a :class0"
+    assert site.count_planned_work(where) < 40 * READINGS
 
 
 def test_variable_of_one_branch_of_a_union_is_not_taken_as_bound(site):

@@ -56,6 +56,16 @@ QUERIES = {
     "trailing VALUES after a FILTER": "SELECT * { ?s :n ?n FILTER(!BOUND(?w)) } VALUES (?s ?w) { (:a 1) }",
     "trailing VALUES after grouping": "SELECT (COUNT(*) AS ?count) { ?s :p ?o . ?o :n ?n } VALUES ?s { :a }",
     "trailing VALUES after a merge": "SELECT * FROM :g FROM :h { ?s :p ?o } VALUES ?s { :a :a }",
+    # Operands of later runs
+    "pattern after a BIND that reads it": "SELECT * { ?s :n ?n BIND(BOUND(?o) AS ?b) ?s :q ?o }",
+    "pattern after an OPTIONAL that binds it": "SELECT * { ?s :n ?n OPTIONAL { ?s :r ?o } ?o :p ?s }",
+    "pattern after a MINUS": "SELECT * { ?s :n ?n MINUS { ?o :n 2 } ?s :q ?o }",
+    "pattern after UNDEF": "SELECT * { VALUES ?o { UNDEF } ?s :n ?n BIND(BOUND(?o) AS ?b) ?s :q ?o }",
+    "UNION with repeated rows": "SELECT * { ?s :n ?n BIND(1 AS ?b) { ?s :q :b } UNION { ?s :p :b } }",
+    # Conditions
+    "test of a failed BIND": "SELECT * { ?s :q ?o BIND(?o + 1 AS ?n) ?t :n ?n . ?u :p ?w FILTER(?n > 1) }",
+    "constant after a BIND that reads it": "SELECT * { ?s :n ?n BIND(?m AS ?b) BIND(1 AS ?m) FILTER(?n > ?m) }",
+    "hash join after a BIND": "SELECT * { BIND(1 AS ?m) ?s :n ?n ; :p ?o . ?t :p ?o ; :n ?k FILTER(?n > ?m) }",
     # Negation
     "negated variable used later": "SELECT * { ?s :n [] OPTIONAL { ?s :p ?o } ?o :r [] FILTER(!BOUND(?o)) }",
     "negated variable of an inner OPTIONAL": (
@@ -105,6 +115,8 @@ def test_every_plan_has_the_answer_of_the_unplanned_query(store, name):
     [
         ("?s :p ?o { ?s :n [] BIND(UUID() AS ?u) }", 2),
         ("?s :n 2 BIND(UUID() AS ?u) VALUES (?s ?w) { (:b 1) (:b 2) }", 1),
+        ("?s :q [] BIND(UUID() AS ?u) ?s :p ?o", 1),
+        ("?s :n [] BIND(STRUUID() AS ?u) FILTER(?u > '')", 3),
     ],
 )
 def test_random_value_is_drawn_once_for_each_solution_of_its_own_group(store, where, count):

@@ -28,7 +28,8 @@ GRAMMAR = {
     "O": [*["?t", "?u", "?v", "C"] * 3, "[]", ":absent"],
     "T": ["S P O .", "S P O .", "S P O ; P O .", "S P O . S P O ."],
     "G": [":g", ":g", ":h", "?g", "?g", ":absent"],
-    "F": ["!BOUND(V)", "BOUND(V)", "V != V", "V = C", "C = V && V != C", "V IN (C, C, C)", "sameTerm(V, C)"],
+    "F": ["!BOUND(V)", "BOUND(V)", "V != V", "V = C", "C = V && V != C", "V IN (C, C, C)", "sameTerm(V, C)", "K", "K"],
+    "K": ["STR(V) > STR(N)", "STR(V) <= STR(V)", "STR(V) >= STR(?w)", "CONTAINS(STR(V), 'u')"],
     "D": ["VALUES V { C C C }", "VALUES (?s ?v) { (N C) (N UNDEF) }", "VALUES (?s ?w) { (N 1) (N 1) }"],
     "I": [*["T"] * 6, *["T E"] * 3, "E", "E T", "T E E"],
     "E": [
@@ -52,7 +53,7 @@ GRAMMAR = {
         "T",
         "T",
     ],
-    "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E"],
+    "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E", "A E T FILTER(K)"],
     # Oxigraph may show outer variables to an EXISTS in an inner group, so only the outermost group has arbitrary ones.
     "Q": ["{ W }", "{ W }", "{ A FILTER EXISTS { I E } }", "{ W } D"],
 }
