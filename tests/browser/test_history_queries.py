@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from browser.actions import (
     PANEL,
+    choose_file,
     click_button,
     pin,
     post_update,
@@ -80,7 +82,6 @@ def test_live_query_and_its_tile_are_repeated(timed_page, broker):
     record(broker, "hall", 23, 7)
     page.clock.fast_forward(INTERVAL_MS)
     expect(table_rows(page, "Peaks")).to_have_text(["hall23", "attic22"])
-    save_screenshots(page, "repeated-tile")
 
 
 def test_repetition_outlasts_a_lost_connection_and_ends_with_the_switch(timed_page, broker):
@@ -119,6 +120,29 @@ def test_points_are_charted_and_an_unknown_history_is_reported(page, broker, liv
     save_screenshots(page, "history-query")
     run_query(page, query.replace("temperatures", "typo"), live=live)
     expect(query_problem(page)).to_contain_text("temperatures")
+
+
+def test_dashboard_variable_selects_the_key_of_a_clause(page, broker):
+    record(broker, "north", 15, 1)
+    record(broker, "south", 25, 1)
+    query = "SELECT ?room ?t { SERVICE h:temperatures { [] h:key ?room ; h:max ?t } }"
+    dashboard = {
+        "title": "Rooms",
+        "variables": [{"name": "room", "sparql": "SELECT ?room { VALUES ?room { :north :south } }"}],
+        "tiles": [{"title": "Peak", "sparql": f"PREFIX h: <urn:triplewire:history:> {query}"}],
+    }
+    select_tab(page, "Dashboards")
+    choose_file(page, "dashboard-file", "rooms.json", json.dumps(dashboard))
+    for room, peak in (("south", 25), ("north", 15)):
+        page.locator(".selection-bar select").first.select_option(label=room)
+        expect(table_rows(page, "Peak")).to_have_text([f"{room}{peak}"])
+
+
+def test_operations_lists_a_summary(page, broker):
+    query = "CONSTRUCT { ?room :peak ?t } { SERVICE h:temperatures { [] h:key ?room ; h:max ?t } }"
+    broker.reload(history=HISTORIES, summaries={"peaks": {"query": f"PREFIX h: <urn:triplewire:history:> {query}"}})
+    select_tab(page, "Operations")
+    expect(page.get_by_role("row", name="peaks Summary OK")).to_be_visible()
 
 
 def test_clause_without_rows_is_diagnosed(page, broker):
