@@ -1,4 +1,4 @@
-"""Edits that replace the ports and paths in an unpacked folder, so that tests can run anywhere and side by side.
+"""Edits that replace ports, paths and dates in an unpacked folder, so that tests run anywhere and on any day.
 
 They know the released formats, and use none of today's code: a changed format must fail a test.
 """
@@ -9,6 +9,7 @@ import hashlib
 import json
 import re
 import sqlite3
+import time
 from contextlib import closing
 from pathlib import Path
 
@@ -64,6 +65,20 @@ def choose_sepa_ports() -> str:
         replace_in_file(path, rf"\b{old_ports['http']}\b", str(http_port))
         replace_in_file(path, rf"\b{old_ports['ws']}\b", str(websocket_port))
     return f"http://127.0.0.1:{http_port}"
+
+
+def renew_history_edits(path: str) -> None:
+    """Date the edits in a history's file to now, because an edit can be undone only for a week."""
+    with closing(sqlite3.connect(path)) as database, database:
+        database.execute("UPDATE edits SET time_ms = ?", [time.time_ns() // 1_000_000])
+
+
+def move_inputs(parent: Path) -> None:
+    """Make the inputs' notes of origin, which have absolute paths, say that the data directory is in `parent`."""
+    for path in Path().glob("*/inputs/*.origin"):
+        note = path.read_bytes()
+        # A backup's manifest has the size of each file.
+        path.write_bytes(note.replace(bytes(Path.cwd()), bytes(parent)).ljust(len(note)))
 
 
 def move_archive(parent: Path) -> None:

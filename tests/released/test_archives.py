@@ -38,7 +38,7 @@ def test_archive_keeps_its_values_and_continues_with_the_journal(stored, run_on_
         Client(broker.http).update(f"INSERT DATA {{ <{ROOM}> <{PROPERTY}> 1000 }}")
     run_on_spark("history", "archive", "--data", "data", "--out", "archive", "--once")
 
-    selection = ["--subject", ROOM, "--predicate", PROPERTY, "--from", "2020-01-01"]
+    selection = ["--subject", ROOM, "--predicate", PROPERTY, "--from", "2020-01-01", "--to", "2200-01-01"]
     run_on_spark("history", "query", "--archive", "archive", *selection, "--format", "csv")
     *old_rows, new_row = capsys.readouterr().out.splitlines()
     stored.check("archived values", old_rows)

@@ -217,6 +217,7 @@ def write_repaired():
             client.post("/inputs/meters", json=message, status=400)
         run("journal", "backup", "--complete", "--config", "broker.toml", "data", "backup")
         client.post("/inputs/meters", json={"meter": "west", "at": "2026-05-04T00:00:00Z", "total": 500})
+    relocation.move_inputs(_NEUTRAL_FOLDER)
 
 
 def write_accounted():
@@ -234,6 +235,7 @@ def write_accounted():
         _backfill(client, "level", [("<urn:tank1>", f"2026-06-{day:02}T00:00:00Z", f"0.{day}") for day in (1, 2, 10)])
         run("backup", "backup", "--config", "broker.toml", "--data", "data")
         post_levels(("B", 5, 6), ("B", 13, 8))
+    relocation.move_inputs(_NEUTRAL_FOLDER)
 
 
 def write_authored():
@@ -347,7 +349,8 @@ def _backfill(client, history, points):
 
 def _vary_number(name, default):
     """Return a harmless other value for a numeric setting, and the default for any other setting."""
-    if not default or name.endswith((".workers", ".sample")):
+    is_disabled_example = name.count(".") > 1  # such as `[inputs.updates]`, which any change would enable
+    if not default or is_disabled_example or name.endswith((".workers", ".sample")):
         return default
     if type(default) is float:
         return default * 1.25
