@@ -23,6 +23,7 @@ _WORD_END_PATTERN = re.compile(r"[\w-]*")
 _QUERY_FILE_NAME_PATTERN = re.compile(
     r"\s*@?((?:[A-Za-z]:\\)?[\w~./\\ -]{0,250}\.(?:rq|ru|sparql|sparqlu|sql|txt))\s*", re.IGNORECASE
 )
+_SUGGESTED_PREFIXES = {**WELL_KNOWN_PREFIXES, "tw": "urn:triplewire:"}
 _URL_PATTERN = re.compile(r"https?://[^\s<>]*")
 _CLOSING_BRACKET_BY_OPENING = {"{": "}", "(": ")", "[": "]", "<<": ">>", "<<(": ")>>", "{|": "|}"}
 _OPENING_BRACKET_BY_CLOSING = {closer: opener for opener, closer in _CLOSING_BRACKET_BY_OPENING.items()}
@@ -58,7 +59,7 @@ def undeclared_prefix_error(text: str, token: Token) -> SparqlSyntaxError:
     if url := _URL_PATTERN.match(text, token.start_offset, token.start_offset + 200):
         return syntax_error(text, token.start_offset, f"an IRI needs angle brackets: write <{url.group()}>")
     prefix = token.text.partition(":")[0][:_ERROR_EXCERPT_CHARS]
-    namespace = WELL_KNOWN_PREFIXES.get(prefix, "IRI")
+    namespace = _SUGGESTED_PREFIXES.get(prefix, "IRI")
     reason = f"the prefix {prefix}: is not declared; begin with PREFIX {prefix}: <{namespace}>"
     return syntax_error(text, token.start_offset, reason)
 

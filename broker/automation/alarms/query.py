@@ -17,7 +17,10 @@ from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.values.namespaces import XSD
+
+from .text_values import format_text_test
+
+NO_VALUE = "COALESCE()"  # an expression that always fails (SPARQL 1.1 Query, 17.4.1.3)
 
 
 @contextlib.contextmanager
@@ -119,6 +122,20 @@ class AlarmQuery:
             raise InvalidSetting(f"{self._path}.query", reason)
         self._graph_of_patterns = select.default_graphs[0].text
 
+    def is_condition_on_time_alone(self) -> bool:
+        """Check whether `when` only compares the column `time` with NOW(), as for a silent sensor."""
+        when = _get_expression(self._when)
+        return "NOW" in when.called_function_names and when.variables == {self.time.removeprefix("?")}
+
+    def lacks_normal_rows(self) -> bool:
+        """Check whether every row must meet `when`, because that is a constant or repeats the query's FILTER."""
+        select = self._query.syntax_tree
+        filters = [element.expression for element in select.written_where.elements if isinstance(element, tree.Filter)]
+        when = _get_expression(self._when)
+        if isinstance(when, tree.Term):
+            return True
+        return _list_conjuncts(self._when, [when]) <= _list_conjuncts(self._query, [*filters, *select.having])
+
     def create_variable(self, stem: str) -> str:
         """Return a variable that begins with `stem`, and occurs in neither the query nor the conditions."""
         used_names = [name for parsed in (self._query, *self._conditions) for name in parsed.variable_names()]
@@ -146,11 +163,10 @@ class AlarmQuery:
         rewriter = self._create_rewriter(parsed)
         expression = _get_expression(parsed)
         for part in expression.subexpressions():
-            match part:
-                case tree.BinaryOperationChain(["<" | "<=" | ">" | ">="], [tree.Variable(name), tree.Variable()]):
-                    # If a value and its limit are both text, SPARQL finds that "9" > "30". COALESCE() is an error.
-                    is_text = f"sameTerm(DATATYPE(?{name}), <{XSD}string>)"
-                    rewriter.replace_expression(part, f"IF({is_text}, COALESCE(), {rewriter.text_of(part)})")
+            if is_text := format_text_test(part):
+                rewriter.replace_expression(
+                    part, f"IF(COALESCE({is_text}, false), {NO_VALUE}, {rewriter.text_of(part)})"
+                )
         return rewriter.text_of(expression)
 
     def _create_rewriter(self, parsed: ParsedSparql[tree.Select]) -> SparqlTextRewriter:
@@ -169,6 +185,11 @@ class AlarmQuery:
                     triples = rewriter.text_between(start, end)
                     rewriter.replace(start, end, f"GRAPH {self._graph_of_patterns} {{ {triples} }}")
         return rewriter
+
+
+def _list_conjuncts(parsed: ParsedSparql[tree.Select], expressions: list[tree.Expression]) -> set[str]:
+    rewriter = SparqlTextRewriter(parsed)
+    return {rewriter.text_of(part).strip("() ") for expression in expressions for part in expression.conjuncts()}
 
 
 def _get_expression(condition: ParsedSparql[tree.Select]) -> tree.Expression:

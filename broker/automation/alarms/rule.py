@@ -45,10 +45,22 @@ class AlarmRule:
         self.delay_ns = _parse_delay_ns(f"{self.path}.for", section.for_)
         self.expiry_rule = _AlarmExpiryRule(self.path, section.max_age, terms, self.graph)
         self.query = AlarmQuery(self.path, section, self.graph, config)
+        if self.delay_ns and self.query.is_condition_on_time_alone():
+            reason = "the clock makes this condition true, so the delay cannot follow the readings; remove `time`"
+            raise InvalidSetting(f"{self.path}.time", reason)
         writer = StepWriter(self.query, terms, self.graph, self.delay_ns)
         with blaming_setting(f"{self.path}.query"):
             self.steps = {step: _load_update(text, config) for step, text in writer.write_steps().items()}
             self.row_check = _load_update(writer.write_row_check(), config)
+
+    def list_warnings(self) -> list[str]:
+        """Return what looks wrong in the rule."""
+        if not self.query.lacks_normal_rows():
+            return []
+        return [
+            f"{self.path}: every row of `query` meets `when`, so an alarm ends only after it is acknowledged; "
+            "for an all-clear, let the query also list the keys that are normal"
+        ]
 
 
 class _AlarmExpiryRule(ExpiryRule):

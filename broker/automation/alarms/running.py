@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -11,7 +12,7 @@ from pyoxigraph import Literal
 from triplewire.broker.automation.retention import RetentionPolicy
 from triplewire.broker.automation.trigger import Cause, Trigger
 from triplewire.broker.config import TriggerConfig
-from triplewire.broker.model import Notification, Term
+from triplewire.broker.model import Notification, Row, Term
 from triplewire.broker.update.plan import Solution
 from triplewire.broker.values.namespaces import XSD
 
@@ -20,6 +21,8 @@ from .rule import AlarmRule
 log = logging.getLogger("triplewire.broker.automation")
 
 _MAX_DEPTH = TriggerConfig().max_depth
+_XSD_DATE_TIME = f"{XSD}dateTime"
+_ZONE_PATTERN = re.compile(r"(Z|[-+][0-9]{2}:[0-9]{2})$")
 
 
 class RunningRule:
@@ -29,7 +32,10 @@ class RunningRule:
         self.rule = rule
         self._clock = clock
         self._row_check = _RowCheck(rule)
-        self.triggers = [Trigger(rule.path, update, _MAX_DEPTH, step) for step, update in rule.steps.items()]
+        self.triggers: list[Trigger] = []
+        for step, update in rule.steps.items():
+            trigger_class = _Relink if step == "relink" else Trigger
+            self.triggers.append(trigger_class(rule.path, update, _MAX_DEPTH, step))
         self.triggers.append(self._row_check)
 
     def health(self, policy: RetentionPolicy | None) -> dict[str, Any]:
@@ -43,6 +49,19 @@ class RunningRule:
         troubles = [self._row_check.problem, *(state["trouble"] for state in states)]
         trouble = "; ".join(dict.fromkeys(filter(None, troubles)))
         return {**counters, "invalid": self._row_check.row_count, "trouble": trouble}
+
+
+class _Relink(Trigger):
+    """The step that restores `tw:openAlarm`. Its first run logs how to avoid the need for it."""
+
+    def record_runs(self, rows: list[Row]) -> None:
+        if not self._run_count:
+            log.warning(
+                "%s has restored a tw:openAlarm that an update had deleted, which outputs can take for an all-clear "
+                "and a new alarm; set `graph` to keep the alarms apart from such updates",
+                self.section,
+            )
+        super().record_runs(rows)
 
 
 class _RowCheck(Trigger):
@@ -80,8 +99,9 @@ class _RowCheck(Trigger):
         key = row.get(query.key.removeprefix("?"))
         if key is None or isinstance(key, Literal):
             return f"`key` must be a resource, but {query.key} is {_describe_type(key)}"
-        if query.time and (time_type := _describe_type(row.get(query.time.removeprefix("?")))) != "an xsd:dateTime":
-            return f"`time` must be an xsd:dateTime, but {query.time} is {time_type}"
+        time = row.get(query.time.removeprefix("?"))
+        if query.time and not (isinstance(time, Literal) and time.datatype.value == _XSD_DATE_TIME):
+            return f"`time` must be an xsd:dateTime, but {query.time} is {_describe_type(time)}"
         types = " and ".join(f"?{name} is {_describe_type(row.get(name))}" for name in query.compared_variables)
         return (
             f"`when` or `until` has no result{f' if {types}' if types else ''}; "
@@ -99,4 +119,6 @@ def _describe_type(term: Term | None) -> str:
         return "text"
     if term.value == "NaN":
         return "NaN"
+    if datatype == _XSD_DATE_TIME and not _ZONE_PATTERN.search(term.value):
+        return "a time without a zone"
     return f"an xsd:{datatype.removeprefix(XSD)}" if datatype.startswith(XSD) else "a literal of an unknown datatype"

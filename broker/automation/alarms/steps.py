@@ -5,7 +5,7 @@ Theory of operation. The state of a key is in the dataset, and each *step* betwe
                  notice              raise            clear
     no alarm  ---------->  pending  -------->  open  -------->  no alarm; the record remains until it expires
               <----------
-                 forget
+                 settle
 
 A rule without a delay has no pending alarms, and raises an alarm in place of noticing it.
 
@@ -13,8 +13,10 @@ Each step removes its own solution, so a restart or a takeover repeats nothing. 
 other, so the order of the triggers does not matter. That order is lost when their initial results come from background
 evaluations, or when a run fails.
 
-With `time`, a reading counts until the next one. The reading that ends the condition therefore still raises the alarm
-if its time is after the delay, and then clears it. So a backlog raises the same alarms as readings that are on time.
+With `time`, a reading counts until the next one, so that a backlog raises the same alarms as readings that are on time.
+If the reading that ends the condition is from after the delay, *settle* therefore raises the alarm, which then clears.
+A key can have rows of several sensors, and it is unknown which has ended the condition. So all must be that recent.
+
 The clock ends the delay too, in case no further reading comes. It starts when the broker notices the row, and not at
 the row's time, because otherwise every short peak in a backlog would be overdue.
 
@@ -32,7 +34,7 @@ from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
 
-from .query import AlarmQuery
+from .query import NO_VALUE, AlarmQuery
 
 
 def format_in_graph(graph: SourceGraph, triples: str) -> str:
@@ -56,7 +58,7 @@ class StepWriter:
     def write_steps(self) -> dict[str, str]:
         """Return the update of each step, by the step's name."""
         if self._delay_ns:
-            steps = {"notice": self._write_notice(), "raise": self._write_raise(), "forget": self._write_forget()}
+            steps = {"notice": self._write_notice(), "raise": self._write_raise(), "settle": self._write_settle()}
         else:
             steps = {"raise": self._write_raise_without_delay()}
         return steps | {"clear": self._write_clear(), "relink": self._write_relink()}
@@ -86,28 +88,37 @@ class StepWriter:
         )
 
     def _write_raise(self) -> str:
-        query = self._query
-        is_due = f"{query.format_when()} && {self._noticed_at} + {self._format_delay()} <= NOW()"
-        where = f"{self._format_pending_alarms()} {self._format_rows()} FILTER({is_due} || {self._format_has_lasted()})"
-        value = ""
-        if query.value:
-            # The value of a reading that has ended the condition would not explain the alarm.
-            value = query.create_variable("value")
-            is_met = f"COALESCE({query.format_when()}, false)"
-            where += f" BIND(IF({is_met}, {query.value}, {self._first_value}) AS {value})"
+        is_due = f"{self._noticed_at} + {self._format_delay()} <= NOW() || {self._format_has_lasted()}"
         return self._format_update(
             delete=self._format_pending_template(self._first_value),
-            insert=self._format_alarm_template(value),
-            where=where,
+            insert=self._format_alarm_template(self._query.value),
+            where=f"""
+                {self._format_pending_alarms()} {self._format_rows()}
+                FILTER{self._query.format_when()} FILTER({is_due})""",
         )
 
-    def _write_forget(self) -> str:
-        terms = self._terms
-        pending = self._format_state({terms.pending_for: self._query.key, terms.pending_since: self._since})
-        may_be_raised = f"{self._query.format_when()} || {self._format_has_lasted()}"
+    def _write_settle(self) -> str:
+        query = self._query
+        pending = self._format_state({self._terms.pending_for: query.key, self._terms.pending_since: self._since})
+        is_met, has_lasted, is_raised, raised = map(query.create_variable, ["isMet", "hasLasted", "isRaised", "raised"])
+        # The first branch of the UNION gives a group to a key without rows. A template skips an unbound subject.
         return self._format_update(
             delete=self._format_pending_template(self._first_value),
-            where=f"{self._format_pending_alarms()} {self._format_no_row_meets(may_be_raised, pending)}",
+            insert=self._format_alarm_template(self._first_value, raised),
+            where=f"""
+                {self._format_pending_alarms()}
+                {{
+                    SELECT {self._alarm} (COUNT({has_lasted}) > 0 && COUNT({has_lasted}) = COUNT(*) - 1 AS {is_raised})
+                    {{
+                        {{ {pending} }} UNION {{
+                            {pending} {self._format_rows()}
+                            BIND(IF({query.format_when()}, true, {NO_VALUE}) AS {is_met})
+                            BIND(IF({self._format_has_lasted()}, true, {NO_VALUE}) AS {has_lasted})
+                        }}
+                    }}
+                    GROUP BY {self._alarm} HAVING(COUNT({is_met}) = 0)
+                }}
+                BIND(IF({is_raised}, {self._alarm}, {NO_VALUE}) AS {raised})""",
         )
 
     def _write_clear(self) -> str:
@@ -119,12 +130,14 @@ class StepWriter:
         is_open = self._format_is_open()
         is_seen = self._format_state({alarm_terms.SEEN_AT: query.create_variable("seenAt")})
         now = query.create_variable("now")
+        abnormal_rows = f"{is_open} {self._format_rows()} FILTER(!COALESCE({is_normal}, false))"
+        # With NOT EXISTS in place of MINUS, a query with LIMIT or with a computed key would not be incremental.
         return self._format_update(
             delete=f"{is_open} {self._format_link()}",
             insert=self._format_state({alarm_terms.CLEARED_AT: now}),
             where=f"""
                 {{ {is_open} {self._format_rows()} }} UNION {{ {is_open} {is_seen} }}
-                {self._format_no_row_meets(f"!COALESCE({is_normal}, false)", is_open)}
+                MINUS {{ SELECT {self._alarm} {{ {abnormal_rows} }} }}
                 BIND(NOW() AS {now})""",
         )
 
@@ -136,14 +149,6 @@ class StepWriter:
 
     def _format_rows(self) -> str:
         return f"{{ {self._query.format_rows()} FILTER(!isLITERAL({self._query.key})) }}"
-
-    def _format_no_row_meets(self, condition: str, alarms: str) -> str:
-        """Return a MINUS that removes those `alarms` whose key has a row that meets a condition.
-
-        Inside NOT EXISTS, a query with LIMIT or with a computed key would not be incremental.
-        """
-        rows = f"{alarms} {self._format_rows()} FILTER({condition})"
-        return f"MINUS {{ SELECT {self._alarm} {{ {rows} }} }}"
 
     def _format_new_alarms(self) -> str:
         """Return a pattern for the rows that meet `when` although their key has no alarm, each with a new alarm."""
@@ -177,16 +182,16 @@ class StepWriter:
 
     # --- triples ------------------------------------------------------------------------------------------------
 
-    def _format_state(self, objects_by_property: dict[NamedNode, str]) -> str:
+    def _format_state(self, objects_by_property: dict[NamedNode, str], alarm: str = "") -> str:
         """Return triples about the alarm, except for those whose object is an empty string."""
         pairs = [f"{property_} {object_}" for property_, object_ in objects_by_property.items() if object_]
-        return format_in_graph(self._graph, f"{self._alarm} {' ; '.join(pairs)}")
+        return format_in_graph(self._graph, f"{alarm or self._alarm} {' ; '.join(pairs)}")
 
     def _format_is_open(self) -> str:
         return self._format_state({self._terms.open_for: self._query.key})
 
-    def _format_link(self) -> str:
-        return format_in_graph(self._graph, f"{self._query.key} {alarm_terms.OPEN_ALARM} {self._alarm}")
+    def _format_link(self, alarm: str = "") -> str:
+        return format_in_graph(self._graph, f"{self._query.key} {alarm_terms.OPEN_ALARM} {alarm or self._alarm}")
 
     def _format_location(self) -> str:
         return format_in_graph(self._graph, f"{self._terms.rule} {alarm_terms.STORED_IN} {get_graph_iri(self._graph)}")
@@ -202,17 +207,16 @@ class StepWriter:
             }
         )
 
-    def _format_alarm_template(self, value: str) -> str:
-        record = self._format_state(
-            {
-                NamedNode(f"{RDF}type"): str(alarm_terms.ALARM),
-                alarm_terms.RULE: str(self._terms.rule),
-                alarm_terms.ABOUT: self._query.key,
-                alarm_terms.SINCE: self._since,
-                alarm_terms.VALUE: value,
-            }
-        )
-        return f"{record} {self._format_is_open()} {self._format_link()}"
+    def _format_alarm_template(self, value: str, alarm: str = "") -> str:
+        objects_by_property = {
+            NamedNode(f"{RDF}type"): str(alarm_terms.ALARM),
+            alarm_terms.RULE: str(self._terms.rule),
+            alarm_terms.ABOUT: self._query.key,
+            alarm_terms.SINCE: self._since,
+            alarm_terms.VALUE: value,
+            self._terms.open_for: self._query.key,
+        }
+        return f"{self._format_state(objects_by_property, alarm)} {self._format_link(alarm)}"
 
     def _format_update(self, *, delete: str = "", insert: str = "", where: str) -> str:
         query = self._query

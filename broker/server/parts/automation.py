@@ -95,6 +95,7 @@ class AutomationPart(Part[AutomationSections]):
                 with problems.collect():
                     rule = sections.alarm_rules[name] = AlarmRule(name, config)
                     sections.expiry_rules[rule.path] = rule.expiry_rule
+                    problems.warnings += rule.list_warnings()
                     digests.add(rule.path, alarm, sparql=[alarm.query, alarm.when, alarm.until, alarm.graph])
         for name, policy in config.retention.items():
             if policy.is_enabled:

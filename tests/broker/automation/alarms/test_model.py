@@ -60,7 +60,7 @@ class Alarm:
     rule: str
     key: str
     since_s: int
-    values: list = field(compare=False)  # those that the broker may store
+    value: object
     noticed_s: int = field(default=0, compare=False)
     cleared_s: int | None = None
     is_seen: bool = field(default=False, compare=False)
@@ -112,12 +112,11 @@ class Model:
         abnormal = next((row for row in rows if row.is_abnormal), None)
         if abnormal and (name, key) not in self.open:
             since_s = abnormal.time_s if rule.has_time else self.now_s
-            self.pending.setdefault((name, key), Alarm(name, key, since_s, [abnormal.value], self.now_s))
+            self.pending.setdefault((name, key), Alarm(name, key, since_s, abnormal.value, self.now_s))
         if alarm := self.pending.get((name, key)):
             has_lasted = rule.has_time and any(row.time_s >= alarm.since_s + rule.delay_s for row in rows)
             if has_lasted or (abnormal and self.now_s >= alarm.noticed_s + rule.delay_s):
-                raising_rows = rows if has_lasted else [abnormal]
-                alarm.values = [row.value if row.is_abnormal else alarm.values[0] for row in raising_rows]
+                alarm.value = abnormal.value if abnormal else alarm.value
                 self.open[name, key] = self.pending.pop((name, key))
                 self.alarms.append(alarm)
             elif not abnormal:
@@ -130,16 +129,17 @@ class Scenario:
     def __init__(self, seed, directory):
         self.rng = random.Random(seed)
         self.model = Model()
-        self.model.rules = {name: self.draw_rule() for name in QUERIES}
+        self.model.rules = {name: self.draw_rule(name) for name in QUERIES}
         self.directory = directory
         self.last_times_s = defaultdict(int)
         self.start()
         triples = " ".join(f":{sensor} :in :{room} ; :limit 30 ." for sensor, room in ROOMS_BY_SENSOR.items())
         self.send(f"INSERT DATA {{ {triples} }}")
 
-    def draw_rule(self):
+    def draw_rule(self, name):
         rng = self.rng
-        return Rule(rng.choice([0, 30, 60]), rng.choice([0, 2]), rng.random() < 0.7, rng.choice(["", "", ":alarms"]))
+        has_time = name != "silent" and rng.random() < 0.7
+        return Rule(rng.choice([0, 30, 60]), rng.choice([0, 2]), has_time, rng.choice(["", "", ":alarms"]))
 
     def build_settings(self):
         return {name: rule.build_settings(name) for name, rule in self.model.rules.items()}
@@ -207,7 +207,7 @@ class Scenario:
 
     def reload(self):
         name = self.rng.choice(list(QUERIES))
-        self.model.rules[name] = self.draw_rule()
+        self.model.rules[name] = self.draw_rule(name)
         if self.rng.random() < 0.2:
             del self.model.rules[name]
         print(self.model.rules)
@@ -222,8 +222,6 @@ class Scenario:
             parse_alarm(row) for row in self.broker.select(f"{TW} SELECT {columns} {{ {in_any_graph(pattern)} }}")
         ]
         assert sorted(stored, key=get_sort_key) == sorted(self.model.alarms, key=get_sort_key)
-        for alarm in stored:
-            assert any(alarm.values[0] in expected.values for expected in self.model.alarms if expected == alarm)
         assert self.broker.open_keys == sorted(key for _, key in self.model.open)
         keys = [*ROOMS_BY_SENSOR, *ROOMS_BY_SENSOR.values()]
         for name in self.model.rules.keys() - {"silent"}:
@@ -235,7 +233,7 @@ def parse_alarm(row):
     rule, key, since, value, cleared = row.split()
     value = TEXT if f'"{value}"' == TEXT else Fraction(value)
     cleared_s = None if cleared == "open" else parse_second(cleared)
-    return Alarm(rule.rpartition(":")[2], key, parse_second(since), [value], cleared_s=cleared_s)
+    return Alarm(rule.rpartition(":")[2], key, parse_second(since), value, cleared_s=cleared_s)
 
 
 def parse_second(text):
@@ -243,7 +241,7 @@ def parse_second(text):
 
 
 def get_sort_key(alarm):
-    return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s)
+    return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s), str(alarm.value)
 
 
 @pytest.mark.parametrize("seed", slow_after(2, range(15)))

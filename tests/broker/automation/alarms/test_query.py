@@ -84,7 +84,7 @@ def test_query_with_many_patterns_is_within_the_limits():
     ("setting", "value", "word"),
     [
         ("query", "ASK { ?s :t ?t }", "SELECT"),
-        ("query", "SELECT * { ?s nope:t ?t }", "nope"),
+        ("query", "SELECT * { ?s tw:value ?t }", "<urn:triplewire:>"),
         ("query", "SELECT ?s ?t { ?s :t ?t } GROUP BY ?s", "?t"),
         ("query", "SELECT * { SERVICE <urn:triplewire:history:h> { ?s :t ?t } }", "summaries"),
         ("query", "SELECT * FROM :g FROM :h { ?s :t ?t ; :at ?at ; :limit ?limit }", "`graph`"),
@@ -115,3 +115,16 @@ def test_mistake_has_its_line_within_the_condition():
     with pytest.raises(InvalidSetting) as error:
         build_rule(DELAYED | {"when": "?t > 1\n&& nope:x\n&& true"})
     assert error.value.line_in_value == 2
+
+
+def test_delay_of_a_silence_cannot_follow_the_readings():
+    with pytest.raises(InvalidSetting, match=r"alarms\.warm\.time"):
+        build_rule(DELAYED | {"when": '?at < NOW() - "PT5M"^^xsd:duration'})
+
+
+@pytest.mark.parametrize(
+    ("when", "warning_count"), [("($t>30)", 1), ("true", 1), ("?t > 40", 0), ("?t > 30 && ?t < 50", 0)]
+)
+def test_condition_in_the_query_gets_a_warning(when, warning_count):
+    rule = build_rule({"query": "SELECT * { ?s :t ?t FILTER(?t > 30 && ?s != :b) }", "key": "s", "when": when})
+    assert len(rule.list_warnings()) == warning_count

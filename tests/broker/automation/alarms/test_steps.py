@@ -82,6 +82,43 @@ def test_value_and_limit_that_are_both_text_are_reported_and_only_the_log_has_th
         assert "secret" in caplog.text
 
 
+@pytest.mark.parametrize("when", ["?t = 30", "30 = ?t", "?t != -1", "?t IN (30, 31)", "?t = ?limit", "?t != false"])
+def test_text_is_not_equal_or_unequal_to_a_number(when):
+    with start(TOO_WARM | {"when": when}) as broker:
+        broker.report(30)
+        broker.report('"30"')
+        assert broker.open_keys == ["a"]
+        assert "?t is text" in broker.problem
+
+
+@pytest.mark.parametrize(
+    ("when", "is_judged"),
+    [('?t > "30"', False), ('?t = "9"', True), ('?t IN ("9", 9)', True), ('STR(?t) > "30"', True), ("?t != ?s", True)],
+)
+def test_text_is_compared_only_where_that_is_intended(when, is_judged):
+    with start(TOO_WARM | {"when": when}) as broker:
+        broker.report('"9"')
+        assert (bool(broker.open_keys), not broker.problem) == (is_judged, is_judged)
+
+
+def test_time_without_a_zone_is_named_as_the_cause():
+    with start(SILENT) as broker:
+        broker.update('INSERT DATA { :a :at "2027-01-15T07:00:00"^^xsd:dateTime }')
+        assert "zone" in broker.problem
+
+
+@pytest.mark.parametrize(("end_age_s", "counts"), [(870, (0, 0)), (840, (1, 1))])
+def test_newer_reading_of_another_sensor_does_not_end_the_delay(end_age_s, counts):
+    query = "SELECT * { ?sensor :in ?s ; :t ?t ; :at ?at . :a :limit ?limit }"
+    with start(DELAYED | {"query": query}) as broker:
+        broker.update("INSERT DATA { :a :in :room . :b :in :room }")
+        broker.report(20, "b")
+        broker.report(35, age_s=900)
+        assert broker.counts == (0, 0)
+        broker.report(20, age_s=end_age_s)
+        assert broker.counts == counts
+
+
 def test_literal_key_is_reported_and_stores_nothing():
     with start(TOO_WARM | {"key": "limit"}) as broker:
         broker.report(31)
@@ -106,13 +143,14 @@ def test_alarm_of_a_deleted_key_stays_open_until_it_is_acknowledged():
         assert (broker.open_keys, broker.counts) == ([], (1, 1))
 
 
-def test_readings_that_replace_all_triples_of_the_key_raise_one_alarm():
+def test_readings_that_replace_all_triples_of_the_key_raise_one_alarm(caplog):
     with start(DELAYED) as broker:
         for second in range(0, 200, 20):
             reading = f":a :t 31 ; :at {time_literal(second)} ; :limit 30"
             broker.update(f"DELETE WHERE {{ :a ?p ?o }} ; INSERT DATA {{ {reading} }}")
             broker.advance(20)
         assert (broker.open_keys, broker.counts) == (["a"], (1, 0))
+    assert ["`graph`" in message for message in caplog.messages] == [True]
 
 
 def test_row_that_meets_both_conditions_keeps_its_alarm():
