@@ -68,9 +68,9 @@ def choose_sepa_ports() -> str:
 
 
 def renew_history_edits(path: str) -> None:
-    """Date the edits in a history's file to now, because an edit can be undone only for a week."""
+    """Date the past edits in a history's file to now, because an edit can be undone only for a week."""
     with closing(sqlite3.connect(path)) as database, database:
-        database.execute("UPDATE edits SET time_ms = ?", [time.time_ns() // 1_000_000])
+        database.execute("UPDATE edits SET time_ms = MAX(time_ms, ?)", [time.time_ns() // 1_000_000])
 
 
 def move_inputs(parent: Path) -> None:
