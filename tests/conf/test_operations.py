@@ -46,7 +46,9 @@ def shown(tmp_path_factory):
     input_ = ("--set=inputs.posts.receive=true", "--set=inputs.posts.update=INSERT DATA { <a:a> <a:b> 2 }")
     tls = LocalAuthority(tmp_path_factory.mktemp("tls")).settings()
     trigger = "--set=triggers.mark.update=INSERT { ?s <a:d> 1 } WHERE { ?s <a:c> ?o }"
-    features = (*tls, shapes, *policy, *input_, trigger, "--set=inference.rules=rdfs-plus", *VALUES)
+    alarm = ("--set=alarms.a.query=SELECT * { ?s <a:c> ?o }", "--set=alarms.a.key=s", "--set=alarms.a.when=?o > 1")
+    summary = "--set=summaries.copy.query=CONSTRUCT WHERE { ?s <a:c> ?o }"
+    features = (*tls, shapes, *policy, *input_, trigger, *alarm, summary, "--set=inference.rules=rdfs-plus", *VALUES)
     leader = RunningBroker.start("--data", str(directory), *features, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
@@ -104,6 +106,12 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_inference_seconds_total",
         "triplewire_inference_background_total",
         "triplewire_inference_refused_total",
+        "triplewire_alarm_runs_total",
+        "triplewire_alarm_failures_total",
+        "triplewire_alarm_invalid_rows",
+        "triplewire_summary_runs_total",
+        "triplewire_summary_failures_total",
+        "triplewire_summary_triples",
         "triplewire_trigger_runs_total",
         "triplewire_trigger_solutions_total",
         "triplewire_trigger_solutions_waiting",

@@ -115,6 +115,10 @@ OPTIONAL_FEATURES = (
     "--set=history.h.query=SELECT * { ?s <urn:h> ?o }",
     "--set=history.h.key=s",
     "--set=history.h.value=o",
+    "--set=alarms.a.query=SELECT * { ?s <urn:h> ?o }",
+    "--set=alarms.a.key=s",
+    "--set=alarms.a.when=?o > 1",
+    "--set=summaries.s.query=CONSTRUCT WHERE { ?s <urn:h> ?o }",
 )
 
 
