@@ -91,7 +91,7 @@ def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
         if section.is_enabled:
             with contextlib.suppress(InvalidSetting):  # the check of the rule reports it
                 graphs[_parse_graph(name, config)] = None
-    operations = []
+    operations: list[str] = []
     for graph in graphs:
         acknowledgment = format_in_graph(graph, f"?alarm {SEEN_AT} ?now ; {SEEN_BY} ?me")
         is_alarm = format_in_graph(graph, f"?alarm a {ALARM}")

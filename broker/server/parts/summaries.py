@@ -2,27 +2,30 @@
 
 The writer has one job for each summary. A start, a reload and a takeover also give it a job for each stored graph that
 has lost its summary, so that no outdated triples remain, whenever and at whichever broker the section was removed.
+The names of the summaries are persisted for that, because clients can also write graphs with such names.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from functools import partial
 from typing import NamedTuple
 
 from triplewire.broker.config import Config, SummaryConfig
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.lifecycle import Change, Status
+from triplewire.broker.lifecycle import Change, Reason, Status
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 
+from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
 from .summary_checks import check_summary, describe_missing_summaries
 from .summary_job import GRAPH_PREFIX, SummaryJob
 
+_NAMES_KEY = "summaries"
 _REMOVED = SummaryConfig()
 
 
@@ -46,6 +49,7 @@ class SummariesPart(Part[dict[str, SummaryConfig]]):
         self._sections: dict[str, SummaryConfig] = {}  # with `_REMOVED` for a graph that has yet to be dropped
         self._jobs: dict[str, _RunningJob] = {}
         self._totals = SectionTotals(counters=("runs", "failures"), gauges=("triples",))
+        self._confirmed: ConfirmedAges = AgesInFile(context.config.store.data)
         self._inputs_caught_up = asyncio.Event()
         self._is_running = False
 
@@ -62,13 +66,20 @@ class SummariesPart(Part[dict[str, SummaryConfig]]):
 
     async def plan(self, sections: dict[str, SummaryConfig], transition: Transition) -> Change | None:
         """Plan the change. Dropping a graph needs no confirmation, because its summary can compute it again."""
+        if transition.reason is Reason.START and (cluster := self.context.replication.cluster) is not None:
+            self._confirmed = AgesInKafka(cluster.shared_state)
         store = self.context.engine.embedded_store
         if store is None or not self.context.replication.writer_role.is_writer:
             return None  # a takeover plans again
+        known_names = self._confirmed.get(_NAMES_KEY) or []
+        if not (sections or self._sections or known_names):
+            return None
+        stored_names = [name for name in await asyncio.to_thread(_list_stored_summaries, store) if name in known_names]
         # A running summary may be about to write its graph for the first time.
-        earlier_names = [*self._sections, *await asyncio.to_thread(_list_stored_summaries, store)]
+        earlier_names = [*self._sections, *stored_names]
         planned = dict.fromkeys(earlier_names, _REMOVED) | sections
-        return _SummariesChange(partial(self._adopt, planned, transition.changes.unchanged))
+        save_names = partial(self._confirmed.save, {_NAMES_KEY: sorted(planned)})
+        return _SummariesChange(save_names, partial(self._adopt, planned, transition.changes.unchanged))
 
     def _adopt(self, sections: dict[str, SummaryConfig], unchanged: Collection[str]) -> None:
         self._sections = sections
@@ -138,9 +149,15 @@ def _list_stored_summaries(store: EmbeddedStore) -> list[str]:
 
 
 class _SummariesChange(Change):
-    def __init__(self, adopt: Callable[[], None]) -> None:
+    def __init__(self, save_names: Callable[[], Awaitable[list[str]]], adopt: Callable[[], None]) -> None:
         super().__init__()
+        self._save_names = save_names
         self._adopt = adopt
+
+    @contextlib.asynccontextmanager
+    async def prepared(self) -> AsyncIterator[None]:
+        yield
+        self.warnings += await self._save_names()
 
     def adopt(self) -> None:
         self._adopt()

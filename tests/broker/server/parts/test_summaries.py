@@ -171,9 +171,11 @@ def test_reload_runs_changed_summaries_and_a_removed_one_loses_its_graph(start):
     wait_for_whole_run(broker, "b")
     assert rows(broker, GRAPHS) == ["urn:triplewire:summary:b"]
 
+    update(broker, "INSERT DATA { GRAPH <urn:triplewire:summary:written-by-a-client> { :s :p 1 } }")
     broker.running.stop()
     broker = start(BASE)
-    wait_until(lambda: rows(broker, GRAPHS) == [])
+    wait_until(lambda: "summaries" not in broker.health())
+    assert rows(broker, GRAPHS) == ["urn:triplewire:summary:written-by-a-client"]
 
 
 @contextlib.asynccontextmanager
