@@ -93,6 +93,8 @@ nav:
       - use/alarms.md
       - use/outputs.md
       - use/history.md
+      - use/history-queries.md
+      - use/summaries.md
       - use/inference.md
       - use/validation.md
   - Show:
