@@ -9,6 +9,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         MalformedRequest              400
         SparqlSyntaxError             400  with line and column, if known
         UnsupportedOperation          400  well-formed, but disabled by a setting
+          HistoryNotLive                   a subscription or an update reads a history
         QueryTooComplex               400  too deeply nested, too many operators or too many joins
           UnsupportedPattern               a regular expression has a back-reference, or is too large
         Unauthorized                  401  missing or invalid token
@@ -18,6 +19,8 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         MethodNotAllowed              405
         NotAcceptable                 406
         Conflict                      409
+          IncompleteRange                  a history lacks a part of a query's range
+          KeysChanged                      internal: the broker reads the histories again
           IdempotencyKeyOutOfOrder         a numbered idempotency key is lower than the last one
         Gone                          410
         PreconditionFailed            412  If-Match or If-None-Match; nothing has changed

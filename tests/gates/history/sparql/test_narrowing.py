@@ -73,6 +73,8 @@ class QueryGenerator:
     def draw_query(self):
         dataset = self.choose(["", "", "", "FROM :g1 FROM NAMED :g2", "FROM :g1 FROM :g2 FROM NAMED :g1"])
         where = self.draw_group(self.choose([0, 1, 1, 1, 2, 2]), needs_clause=True)
+        if "EXISTS" in where:  # the standard does not define a BIND to a variable that EXISTS has substituted
+            where = re.sub(r"BIND\((:\w+) AS (\?\w)\)", r"VALUES \2 { \1 }", where)
         return f"SELECT * {dataset} {where} {self.choose(['', '', '', 'VALUES ?a { :n1 :n2 }'])}"
 
 
