@@ -12,7 +12,7 @@ from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.old_names import RENAMED_SETTINGS
-from triplewire.broker.config.schema import BoolOrAuto
+from triplewire.broker.config.schema import BoolOrAuto, get_setting_name
 from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
 
 if TYPE_CHECKING:
@@ -134,7 +134,8 @@ def _describe_setting_type(setting: DocumentedSetting) -> str:
             # A table with arbitrary keys.
             annotation = typing.get_args(annotation)[-1]
             continue
-        annotation = typing.get_type_hints(annotation).get(step) if is_dataclass(annotation) else None
+        hints = typing.get_type_hints(annotation) if is_dataclass(annotation) else {}
+        annotation = {get_setting_name(field_name): hint for field_name, hint in hints.items()}.get(step)
         if annotation is None:
             raise ValueError(f"conf/broker.toml has {name}, which is missing from broker/config")
     return _describe_type(annotation)
