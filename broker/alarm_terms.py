@@ -21,7 +21,8 @@ SEEN_AT = NamedNode(f"{NAMESPACE}seenAt")
 SEEN_BY = NamedNode(f"{NAMESPACE}seenBy")
 CLEARED_AT = NamedNode(f"{NAMESPACE}clearedAt")
 OPEN_ALARM = NamedNode(f"{NAMESPACE}openAlarm")
-# From a rule to the graph of its alarms. The triple is in that same graph, which tells the graph from a copy of it.
+# Links a rule to the graph of its alarms. The triple is stored in that same graph, so a copy of the graph can be
+# recognized: there, the triple names a different graph.
 STORED_IN = NamedNode(f"{NAMESPACE}storedIn")
 
 _RULE_PREFIX = f"{NAMESPACE}alarms:"

@@ -228,7 +228,7 @@ class Automation:
         self._replace_triggers(config, trigger_updates, unchanged_sections)
         self._replace_policies(expiry_rules, unchanged_sections)
         self._alarms.replace_rules(alarm_rules, held_alarm_names, unchanged_sections, self._policies)
-        # The alarms come last, so that they see what the triggers have made of an update.
+        # The alarms come last, so that they see what the triggers have written in response to an update.
         self._runner.replace_triggers([*self._triggers.values(), *self._alarms.list_triggers()])
         self._chains_of_expired_times = {
             section: chain for section, chain in self._chains_of_expired_times.items() if section in unchanged_sections

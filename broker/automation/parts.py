@@ -27,7 +27,8 @@ _PART_CLASS_BY_PROPERTY = {
 class PartFinder:
     """A view of the asserted quads that knows the parts of subjects. It is valid while the store lock is held.
 
-    A node for which `has_own_time` is true is no part, because it expires by itself. Without `has_parts`, no node is.
+    A node for which `has_own_time` is true is no part, because it expires by itself.
+    If `has_parts` is false, no node counts as a part.
     """
 
     def __init__(

@@ -55,7 +55,7 @@ class Trigger:
 
     Attributes:
         section: The full name of the trigger's section, by which messages and the journal refer to it.
-        subscriber_id: That name, followed by the `step` if the section has several triggers.
+        subscriber_id: The section's name, followed by the `step` if the section has several triggers.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.

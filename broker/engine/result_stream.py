@@ -194,7 +194,8 @@ class QueryResultSink:
         self._max_bytes = max_bytes
         self._total_bytes = 0
         self._run_deadline = math.inf
-        self.started_at = math.inf  # if work for the query began earlier, its time limit counts from then
+        # Set if work on the query began before it was queued. The time limit then counts from this monotonic time.
+        self.started_at = math.inf
         self._backpressure_semaphore: threading.Semaphore | None = None
         self._is_canceled = False
         self._buffer: list[bytes] = []

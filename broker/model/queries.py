@@ -39,7 +39,8 @@ class QueryTables:
 
     Attributes:
         rows: For each placeholder in the query, the rows of a VALUES block.
-        keys: The results of each SELECT that has narrowed the reads. The rows are valid while it has no others.
+        keys: The keys that were read, by the text of the SELECT that chose them. The rows are valid as long as no
+            such SELECT returns an additional key.
         now_ns: The value of NOW(), from which relative times were counted too.
         started_at: The monotonic time from which `limits.query_s` counts.
     """

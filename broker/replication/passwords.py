@@ -131,7 +131,7 @@ class LeaderPasswordChecker:
         was_accepted = self._accepted_digests_by_name.get(name) == digest
         if not was_accepted:
             self._failed_attempts.check_address_not_blocked(address)
-        version = self._leader_version  # from before the request, which may overlap a change
+        version = self._leader_version  # read it now, because it can change while the leader is being asked
         if self._refused_logins.contains(credentials, version):
             return None
         try:

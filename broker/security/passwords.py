@@ -57,7 +57,7 @@ class PasswordAuthority:
 
     Attributes:
         version: A random string that changes whenever earlier checks may be outdated, including at a restart.
-        challenges_java_clients: Whether Java clients are asked for a name and secret, and not for a token.
+        asks_java_for_password: Whether Java clients are asked for a name and secret, and not for a token.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class PasswordAuthority:
         self.checker = checker
         self.version = secrets.token_hex(8)
         self.issuer = issuer
-        self.challenges_java_clients = config.java_challenge == "basic"
+        self.asks_java_for_password = config.java_challenge == "basic"
         self._compute_access = compute_access
         self._cache_size = config.token_cache_size
         self._lifetime_s = config.token_s

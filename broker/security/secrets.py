@@ -107,10 +107,11 @@ class SecretHasher:
 
 
 class RefusedLogins:
-    """The most recent wrong logins, as keyed digests. Event loop only.
+    """A cache of recently refused credentials, stored as HMAC digests. Event loop only.
 
-    A program with an outdated secret repeats one login, which is no further guess and must not block its address.
-    Each login has a `version`, which is any text that changes when that login may have become right.
+    A program with an outdated secret sends the same credentials again and again. These repeats are not new guesses,
+    so they must not get the program's address blocked. The caller passes a `version`, which is any text that changes
+    whenever the credentials may have become valid.
     """
 
     def __init__(self) -> None:

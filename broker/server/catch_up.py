@@ -29,7 +29,7 @@ log = logging.getLogger("triplewire.broker.app")
 
 _POLL_INTERVAL_S = 0.05
 _SAVE_INTERVAL_S = 1.0
-_MAX_FOLLOWING_S = 10.0  # for which a slow summary can prolong the hold
+_MAX_SUMMARY_WAIT_S = 10.0  # the longest time that the clock stays on hold for a slow summary
 _LEAD_NS = 2 * NS_PER_SECOND  # how far the saved time is ahead: enough for the next save to finish
 
 
@@ -98,10 +98,11 @@ class CatchUp:
     async def _catch_up(self) -> None:
         if _waits_for_inputs(self._applier.settings.config):
             await self._wait_for_inputs()
-        # Before the hold ends, or the delay of an alarm could pass on a summary from before the stop.
+        # Refresh the summaries before the hold ends. Otherwise the delay of an alarm could expire on the basis of a
+        # summary that was computed before the broker stopped.
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_MAX_FOLLOWING_S):
-                await asyncio.gather(*(part.follow_inputs() for part in self._applier.parts))
+            async with asyncio.timeout(_MAX_SUMMARY_WAIT_S):
+                await asyncio.gather(*(part.start_after_catch_up() for part in self._applier.parts))
         if self._hold.held_time is None:
             return
         self._hold.end()

@@ -46,7 +46,7 @@ def fill_in_tables(text: str, tables: Sequence[str]) -> str:
 def _format_table(variables: list[str], rows: str) -> str:
     if _BLANK_NODE_DATATYPE not in rows:
         return f"VALUES ( {' '.join(variables)} ) {{ {rows} }}"
-    cells = [f"{max(variables, key=len)}_{index}" for index in range(len(variables))]  # unlike any of the variables
+    cells = [f"{max(variables, key=len)}_{index}" for index in range(len(variables))]  # longer, so no name clashes
     columns = []
     for variable, cell in zip(variables, cells, strict=True):
         is_blank = f"ISLITERAL({cell}) && DATATYPE({cell}) = {_BLANK_NODE_DATATYPE}"

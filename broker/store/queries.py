@@ -161,7 +161,9 @@ class QueryRunner:
         validated = self._preparer.prepare(query)
         with translate_query_errors(validated):
             result = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
-            if validated.expected_keys:  # unlike that of a reader process, this store can have changed since the check
+            if validated.expected_keys:
+                # Unlike the store of a reader process, this store can change between the check of the keys and the
+                # start of the query. An empty query with the same options repeats that check.
                 run_translated_query(self._dataset.store, "ASK { }", validated.build_oxigraph_options())
         form = detect_query_form(result)
         format_ = choose_format(form)

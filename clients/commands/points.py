@@ -166,7 +166,7 @@ def points(
 
 
 def _resolve_relative_times(selection: dict[str, Any]) -> dict[str, Any]:
-    """Make the range of an edit absolute, so that it does not move between the question and the answer."""
+    """Make the range of an edit absolute, so that it does not move while the user is asked to confirm."""
     now = datetime.now(parse_zone(selection["timezone"] or "UTC"))
     resolved = dict(selection)
     for option in ("start", "end"):

@@ -117,9 +117,9 @@ class HttpLogins:
             return BEARER_CHALLENGE
         if is_from_browser(request.parsed_head.headers):
             return BEARER_CHALLENGE
-        # Jena acts on only one challenge, in whichever order and on however many lines it gets two.
+        # If Jena gets two challenges, it acts on only one, regardless of their order and of the number of headers.
         if (request.header("user-agent") or "").startswith(_JENA_USER_AGENTS):
-            return BASIC_CHALLENGE if self._passwords.challenges_java_clients else BEARER_CHALLENGE
+            return BASIC_CHALLENGE if self._passwords.asks_java_for_password else BEARER_CHALLENGE
         return f"{BASIC_CHALLENGE}, {BEARER_CHALLENGE}"
 
     async def _authenticate_password(

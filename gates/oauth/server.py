@@ -256,7 +256,7 @@ class AuthorizationServer:
             components.failed_attempt_limiter.check_address_not_blocked(address)
             # An invited person has no secret, and takes as long to refuse as an unknown client.
             secret_hash = None if client is None or Invitation.parse(client.secret_hash) else client.secret_hash
-            # A repeat escapes the limit on attempts, so it must not cost a hash.
+            # Repeated wrong credentials do not count toward the limit on attempts, so skip the expensive hash for them.
             is_repeat = self._refused_logins.contains(candidates, _get_secret_version(client))
             is_correct = not is_repeat and await slot.run(components.secret_hasher.matches, secret_hash, secret)
             if secret_hash is None or not is_correct:

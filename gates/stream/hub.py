@@ -238,7 +238,7 @@ class StreamHub:
             store_problem = "" if managed.store_sink is None else managed.store_sink.problem
             reason = managed.stream.history.last_persistence_error or store_problem or source_error
             if not reason and managed.store_sink is not None and managed.store_sink.copy_state is not None:
-                reason = managed.store_sink.copy_state.problem  # last, because the others name its cause
+                reason = managed.store_sink.copy_state.problem  # last, because the other errors name the cause
             if reason:
                 return f"{name}: {reason}"
         return ""

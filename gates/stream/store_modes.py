@@ -26,7 +26,7 @@ def check_store_mode(name: str, streams: Mapping[str, StreamConfig]) -> None:
             )
 
 
-def describe_unchosen_store_modes(streams: Mapping[str, StreamConfig]) -> list[str]:
+def describe_unset_store_modes(streams: Mapping[str, StreamConfig]) -> list[str]:
     """Return a warning for each stream whose graph ignores removals, although its settings do not say so."""
     warnings = []
     for name, stream in streams.items():
@@ -44,7 +44,7 @@ def describe_unchosen_store_modes(streams: Mapping[str, StreamConfig]) -> list[s
 def _can_carry_removals(name: str, streams: Mapping[str, StreamConfig]) -> bool:
     stream = streams[name]
     if stream.kind == "relay":
-        return True  # only the other server knows
+        return True  # only the upstream server knows the query, so assume that there are removals
     if stream.kind == "subscription":
         form = query_form(load_configured_query(f"streams.{name}", stream).sparql)
         return form is not None and form.returns_triples

@@ -24,7 +24,7 @@ NO_VALUE = "COALESCE()"  # an expression that always fails (SPARQL 1.1 Query, 17
 
 
 @contextlib.contextmanager
-def blaming_setting(setting: str) -> Iterator[None]:
+def translate_setting_errors(setting: str) -> Iterator[None]:
     """Translate a `RequestError` of the block into an `InvalidSetting` that names `setting`."""
     try:
         yield
@@ -38,10 +38,11 @@ class AlarmQuery:
     """The parsed SPARQL of the section at `path`, whose alarms are stored in `graph`.
 
     Attributes:
-        key, time, value: The variables that the settings name, with their `?`. The last two can be empty.
+        key, time, value: The variables that these settings name, including the `?`. `time` and `value` are empty
+            strings if they are not set.
         compared_variables: The names of the columns that the conditions use.
         base_declaration: The BASE with which an update must begin.
-        using_clauses: The dataset that an update must have.
+        using_clauses: The USING clauses that an update needs to read the query's graphs and the alarms.
 
     Raises:
         InvalidSetting: The query or a condition is invalid, or a variable is not a column of the query.
@@ -51,7 +52,7 @@ class AlarmQuery:
         self._path = path
         self._config = config
         self._copy_numbers = count()
-        with blaming_setting(f"{path}.query"):
+        with translate_setting_errors(f"{path}.query"):
             self._query = self._parse(
                 section.query, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
             )
@@ -85,7 +86,7 @@ class AlarmQuery:
         return parsed
 
     def _parse_condition(self, setting: str, text: str) -> ParsedSparql[tree.Select]:
-        with blaming_setting(f"{self._path}.{setting}"):
+        with translate_setting_errors(f"{self._path}.{setting}"):
             try:
                 # The line break ends a comment.
                 parsed = self._parse(f"SELECT * {{ FILTER({text}\n) }}", self._query.prologue)
@@ -127,7 +128,7 @@ class AlarmQuery:
         when = _get_expression(self._when)
         return "NOW" in when.called_function_names and when.variables == {self.time.removeprefix("?")}
 
-    def lacks_normal_rows(self) -> bool:
+    def is_condition_always_met(self) -> bool:
         """Check whether every row must meet `when`, because that is a constant or repeats the query's FILTER."""
         select = self._query.syntax_tree
         filters = [element.expression for element in select.written_where.elements if isinstance(element, tree.Filter)]
@@ -176,7 +177,8 @@ class AlarmQuery:
         for offset, text in zip(parsed.token_start_offsets, parsed.normalized_token_texts, strict=True):
             if text.startswith("_:"):  # a label may occur in only one basic graph pattern (SPARQL 1.1 Query, 4.1.4)
                 rewriter.replace(offset, offset + 1, f"{text}_{copy_number}")
-            elif text[1:] in hidden_names and text.startswith("?"):  # the analysis of NOW() allows one BIND for a name
+            elif text[1:] in hidden_names and text.startswith("?"):
+                # The analysis of NOW() allows only one BIND per variable, so each copy gets its own variable names.
                 rewriter.replace(offset, offset + 1, self.create_variable(f"{text[1:]}_{copy_number}_"))
         if self._graph_of_patterns:
             for node in tree.walk(parsed.syntax_tree):

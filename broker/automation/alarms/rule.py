@@ -17,7 +17,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND
 
-from .query import AlarmQuery, blaming_setting
+from .query import AlarmQuery, translate_setting_errors
 from .steps import StepWriter, format_in_graph
 
 _MAX_DELAY_DAYS = 36_500
@@ -30,7 +30,8 @@ class AlarmRule:
         path: The full name of the section.
         graph: The graph that holds the rule's alarms.
         steps: The updates of the rule's triggers, by the name of their step.
-        row_check: An update whose solutions are the rows that the rule cannot judge.
+        row_check: An update whose solutions are the rows with an invalid key or time, or for which a condition
+            cannot be evaluated.
 
     Raises:
         InvalidSetting: One of the rule's settings is invalid.
@@ -49,13 +50,13 @@ class AlarmRule:
             reason = "the clock makes this condition true, so the delay cannot follow the readings; remove `time`"
             raise InvalidSetting(f"{self.path}.time", reason)
         writer = StepWriter(self.query, terms, self.graph, self.delay_ns)
-        with blaming_setting(f"{self.path}.query"):
+        with translate_setting_errors(f"{self.path}.query"):
             self.steps = {step: _load_update(text, config) for step, text in writer.write_steps().items()}
             self.row_check = _load_update(writer.write_row_check(), config)
 
     def list_warnings(self) -> list[str]:
-        """Return what looks wrong in the rule."""
-        if not self.query.lacks_normal_rows():
+        """Return warnings about settings that are valid, but probably not what the operator intended."""
+        if not self.query.is_condition_always_met():
             return []
         return [
             f"{self.path}: every row of `query` meets `when`, so an alarm ends only after it is acknowledged; "
@@ -85,7 +86,10 @@ class _AlarmExpiryRule(ExpiryRule):
 
 
 def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
-    """Return the settings of the named update that acknowledges an alarm of any rule. Only the first call counts."""
+    """Return the settings of the named update that acknowledges an alarm of any rule.
+
+    Acknowledging the same alarm again changes nothing.
+    """
     graphs: dict[SourceGraph, None] = {}
     for name, section in config.alarms.items():
         if section.is_enabled:

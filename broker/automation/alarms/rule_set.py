@@ -21,7 +21,7 @@ from .stored import StoredAlarms
 
 
 class AlarmRuleSet:
-    """The rules in force. Only the core thread changes them."""
+    """The active alarm rules. Only the core thread changes them."""
 
     def __init__(self, store: EmbeddedStore, runner: TriggerRunner, clock: Callable[[], int]) -> None:
         self._store = store
@@ -40,7 +40,7 @@ class AlarmRuleSet:
         unchanged_sections: Container[str],
         policies: Iterable[RetentionPolicy],
     ) -> None:
-        """Continue with other rules. `held_names` are the removed rules whose alarms must stay open."""
+        """Replace the active rules. `held_names` are the removed rules whose alarms must stay open."""
         policies_by_section = {policy.section: policy for policy in policies}
         kept = {name: running for name, running in self._running.items() if running.rule.path in unchanged_sections}
         for name in self._running.keys() - kept.keys():
@@ -56,7 +56,7 @@ class AlarmRuleSet:
         return [trigger for running in self._running.values() for trigger in running.triggers]
 
     def reset(self) -> None:
-        """Look at the stored alarms again, because they may come from other settings."""
+        """Schedule a new check of the stored alarms, which may have been written under different settings."""
         self._must_adapt = True
         self._retry.reset()
 

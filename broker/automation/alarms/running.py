@@ -52,7 +52,7 @@ class RunningRule:
 
 
 class _Relink(Trigger):
-    """The step that restores `tw:openAlarm`. Its first run logs how to avoid the need for it."""
+    """The step that restores `tw:openAlarm`. The first run logs how to protect that triple from updates."""
 
     def record_runs(self, rows: list[Row]) -> None:
         if not self._run_count:

@@ -13,12 +13,13 @@ Each step removes its own solution, so a restart or a takeover repeats nothing. 
 other, so the order of the triggers does not matter. That order is lost when their initial results come from background
 evaluations, or when a run fails.
 
-With `time`, a reading counts until the next one, so that a backlog raises the same alarms as readings that are on time.
-If the reading that ends the condition is from after the delay, *settle* therefore raises the alarm, which then clears.
-A key can have rows of several sensors, and it is unknown which has ended the condition. So all must be that recent.
+If the rule sets `time`, each reading is considered valid until the time of the next one. A backlog of readings then
+raises the same alarms as readings that arrive on time. So if the reading that ends the condition was taken after the
+delay had passed, *settle* still raises the alarm, and *clear* then clears it. A key can have rows from several sensors,
+and the rule cannot tell which of them ended the condition. All of those rows must therefore be from after the delay.
 
-The clock ends the delay too, in case no further reading comes. It starts when the broker notices the row, and not at
-the row's time, because otherwise every short peak in a backlog would be overdue.
+The delay also expires by the broker's clock, in case no further reading arrives. That timer starts when the broker
+notices the row. If it started at the row's own time, every short peak in a backlog would raise an alarm at once.
 
 The state is in triples whose subject is the alarm, because updates often replace all triples of a key. The one
 exception is `tw:openAlarm`, which no step relies on, and which a further step, *relink*, restores.
@@ -77,13 +78,13 @@ class StepWriter:
 
     def _write_notice(self) -> str:
         return self._format_update(
-            insert=f"{self._format_pending_template(self._query.value)} {self._format_location()}",
+            insert=f"{self._format_pending_template(self._query.value)} {self._format_stored_in()}",
             where=f"{self._format_new_alarms()} BIND(NOW() AS {self._noticed_at})",
         )
 
     def _write_raise_without_delay(self) -> str:
         return self._format_update(
-            insert=f"{self._format_alarm_template(self._query.value)} {self._format_location()}",
+            insert=f"{self._format_alarm_template(self._query.value)} {self._format_stored_in()}",
             where=self._format_new_alarms(),
         )
 
@@ -101,7 +102,8 @@ class StepWriter:
         query = self._query
         pending = self._format_state({self._terms.pending_for: query.key, self._terms.pending_since: self._since})
         is_met, has_lasted, is_raised, raised = map(query.create_variable, ["isMet", "hasLasted", "isRaised", "raised"])
-        # The first branch of the UNION gives a group to a key without rows. A template skips an unbound subject.
+        # The first branch of the UNION ensures that GROUP BY has a group even for a key without rows.
+        # If `raised` stays unbound, no alarm is inserted, because INSERT skips triples with an unbound variable.
         return self._format_update(
             delete=self._format_pending_template(self._first_value),
             insert=self._format_alarm_template(self._first_value, raised),
@@ -193,7 +195,7 @@ class StepWriter:
     def _format_link(self, alarm: str = "") -> str:
         return format_in_graph(self._graph, f"{self._query.key} {alarm_terms.OPEN_ALARM} {alarm or self._alarm}")
 
-    def _format_location(self) -> str:
+    def _format_stored_in(self) -> str:
         return format_in_graph(self._graph, f"{self._terms.rule} {alarm_terms.STORED_IN} {get_graph_iri(self._graph)}")
 
     def _format_pending_template(self, value: str) -> str:

@@ -57,12 +57,12 @@ class StoredAlarms:
         for alarm in self._list_alarms(RULE, self._terms.rule):
             moved_quads += self._match(alarm, None, None)
             moved_quads += self._match(None, OPEN_ALARM, alarm)
-        changes.deleted.extend([*moved_quads, self._build_location(self._graph)])
+        changes.deleted.extend([*moved_quads, self._build_stored_in_quad(self._graph)])
         changes.inserted.extend(Quad(quad.subject, quad.predicate, quad.object, rule.graph) for quad in moved_quads)
-        changes.inserted.append(self._build_location(rule.graph))
+        changes.inserted.append(self._build_stored_in_quad(rule.graph))
         return changes
 
-    def _build_location(self, graph: SourceGraph) -> Quad:
+    def _build_stored_in_quad(self, graph: SourceGraph) -> Quad:
         return Quad(self._terms.rule, STORED_IN, get_graph_iri(graph), graph)
 
     def _list_pending_quads(self) -> list[Quad]:

@@ -1,4 +1,4 @@
-"""The comparisons that would be wrong without failing if a number were stored as text.
+"""Detection of comparisons that silently give a wrong result if a number is stored as text.
 
 SPARQL fails to compute `"9" > 30`, which a rule then reports. But it finds that `"9" > "30"`, and that `"1" != 1`.
 """

@@ -164,10 +164,14 @@ class HistorySnapshot:
         return set(self._iterate_series(position, terms))
 
     def select_series(self, key_terms: Sequence[Sequence[KeyTerm]]) -> set[Series]:
-        """Return the series that have one of the terms of each column with any. At least one column must have some."""
+        """Return the series whose keys match `key_terms`, which lists the allowed terms for each column of the key.
+
+        An empty list allows any term in its column. At least one list must not be empty.
+        """
         allowed = {position: set(terms) for position, terms in enumerate(key_terms) if terms}
         candidates: dict[int, list[Series]] = {position: [] for position in allowed}
-        # A term such as a property can be in every key. So search the columns in turns, until the rarest is complete.
+        # A term such as a property can be in every key. So advance the searches of all columns in turn, and stop
+        # when the first one ends. That column has the fewest matches.
         searches = {position: self._iterate_series(position, terms) for position, terms in allowed.items()}
         try:
             for position in cycle(searches):

@@ -52,9 +52,14 @@ _METRICS = (
 
 @dataclass(frozen=True, slots=True)
 class AutomationSections:
-    """The enabled triggers and alarm rules by name, and what expires, by the full name of its section.
+    """The parsed settings of the enabled triggers, alarm rules and retention policies.
 
-    Planning adds whether the dataset has alarms of removed rules, and the rules whose removal is not confirmed.
+    Attributes:
+        trigger_updates: The update of each trigger, by name.
+        expiry_rules: The expiry rule of each policy and alarm rule, by the full name of its section.
+        alarm_rules: The alarm rules, by name.
+        has_removed_alarms: Whether the dataset has alarms of removed rules. `AutomationPart.plan` sets this.
+        held_alarm_names: The rules whose removal the operator has not confirmed. `AutomationPart.plan` sets this.
     """
 
     trigger_updates: dict[str, TriggerUpdate] = field(default_factory=dict)

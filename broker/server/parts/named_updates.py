@@ -31,7 +31,7 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
 
     @staticmethod
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> _UpdatesByName:
-        """Parse and check each update, and add the one for alarms unless the settings have its name."""
+        """Parse and check each update, and add `acknowledge_alarm` for alarm rules unless the settings define it."""
         updates = {}
         for name, section in config.updates.items():
             if not section.is_enabled:

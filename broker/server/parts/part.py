@@ -124,7 +124,7 @@ class Part(abc.ABC, Generic[_Sections]):
         """Check whether the part has submitted the updates that were waiting elsewhere when it began to run."""
         return True
 
-    async def follow_inputs(self) -> None:
+    async def start_after_catch_up(self) -> None:
         """Begin the work that needs current data, and wait for its first results. `catch_up.py` may cancel the wait."""
 
     def status(self) -> Status:

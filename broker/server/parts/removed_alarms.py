@@ -31,7 +31,7 @@ def describe_removals(
 
 
 def _describe_outputs(changes: QuadChanges, config: Config) -> Iterator[str]:
-    """Say what each output sends whose query the changes can affect."""
+    """Describe what each output will send, if the changes can affect the output's query."""
     sparql = config.sparql
     for name, output in config.outputs.items():
         if output.kind is None:

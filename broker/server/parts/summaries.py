@@ -118,7 +118,7 @@ class SummariesPart(Part[dict[str, SummaryConfig]]):
         finally:
             await self.end_updates()
 
-    async def follow_inputs(self) -> None:
+    async def start_after_catch_up(self) -> None:
         """Let the summaries run, and wait for the first run of each."""
         self._inputs_caught_up.set()
         for job, _ in list(self._jobs.values()):

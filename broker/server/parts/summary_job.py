@@ -1,7 +1,7 @@
 """The background work for the graph of one summary.
 
 A job is an ordinary client of the scheduler, and stores nothing but its graph. So subscriptions, rights, followers and
-backups need no code for summaries. The store computes the delta of each write, and an empty delta gets no record.
+backups need no code for summaries. The store computes the delta of each write, and does not journal an empty one.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from triplewire.broker.wire.media import N_TRIPLES
 log = logging.getLogger("triplewire.broker.summaries")
 
 GRAPH_PREFIX = "urn:triplewire:summary:"
-MIN_OVERDUE_S = 10.0  # so that a short pause of the broker is no problem, even with a short interval
+MIN_OVERDUE_S = 10.0  # a shorter delay is not reported in /health, even if the summary's interval is short
 _MAX_RETRY_DELAY_S = 60.0
 
 

@@ -22,7 +22,7 @@ from triplewire.broker.server.parts.table import PARTS
 from triplewire.broker.sparql.prologue import is_iri_reference
 from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.gates.stream.filters.configured import build_configured_filter
-from triplewire.gates.stream.store_modes import check_store_mode, describe_unchosen_store_modes
+from triplewire.gates.stream.store_modes import check_store_mode, describe_unset_store_modes
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .login_checks import check_logins
@@ -67,7 +67,7 @@ def check_settings(config: Config) -> CheckedSettings:
             check_store_mode(name, streams)
     check_logins(config, problems)
     problems.raise_if_any()
-    warnings = (*problems.warnings, *describe_undeclared_prefixes(config), *describe_unchosen_store_modes(streams))
+    warnings = (*problems.warnings, *describe_undeclared_prefixes(config), *describe_unset_store_modes(streams))
     return CheckedSettings(config, sections, digests.local, digests.shared, warnings)
 
 

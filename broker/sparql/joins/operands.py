@@ -121,7 +121,7 @@ class OperandReader:
         non_filters = [element for element in elements if not isinstance(element.node, tree.Filter)]
         parts: list[list[Operand] | Element] = []
         for is_run, members in groupby(
-            _put_arguments_first(non_filters, group), lambda element: _commutes(element.node)
+            _put_constant_binds_first(non_filters, group), lambda element: _commutes(element.node)
         ):
             if is_run:
                 parts.append([operand for element in members for operand in self._read_operands(element, group)])
@@ -164,7 +164,7 @@ def _to_element(node: GroupElement, start: int, end: int) -> Element:
     return Element(node, (start, end), frozenset(tree.variables_in_scope(node)))
 
 
-def _put_arguments_first(elements: list[Element], group: GroupGraphPattern) -> list[Element]:
+def _put_constant_binds_first(elements: list[Element], group: GroupGraphPattern) -> list[Element]:
     """Move each BIND that gives a condition a constant, such as a search word, to the start of its group."""
     if not any(map(_binds_constant, elements)) or any(element.is_ordered_subselect for element in elements):
         return elements

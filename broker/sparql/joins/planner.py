@@ -25,7 +25,7 @@ from .search import OperandPlan, PartialPlan
 from .seeds import FilterSeed, list_sample_values
 
 _MAX_TRIED_JOINS = 15_000  # about 0.15 s
-_MAX_TRIED_JOINS_FOR_LOOKAHEAD = 2500  # a large query needs the rest to get a plan at all
+_MAX_TRIED_JOINS_FOR_LOOKAHEAD = 2500  # a large query needs the rest of `_MAX_TRIED_JOINS` to get any plan
 # A plan is shared by all queries that differ only in their constants, so the number after LIMIT is unknown.
 _ASSUMED_LIMIT = 100
 _ASSUMED_SERVICE_ROWS = 100

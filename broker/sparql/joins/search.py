@@ -21,10 +21,13 @@ _MAX_BEAM_WIDTH = 6  # including the orders that it keeps for their conditions
 # Lookups stream their rows, and a wrong estimate harms them less. So a hash join must be cheaper by this factor.
 _HASH_JOIN_PENALTY = 3
 _WORK_OF_COMPARISON = 0.3  # of two rows in a hash join; an index lookup, or reading a quad, costs 1
-_WORK_OF_TEST = 1  # of one row by a condition
-# The estimates let each word of a list match half of the rows, which overrates the plan that searches first.
+_WORK_OF_TEST = 1  # the work of testing one row against a condition
+# The estimates assume that each word of a list matches half of the rows. That overestimates the cost of a plan that
+# searches first, so such a plan is chosen unless it seems more expensive by this factor.
 _WORD_LIST_BONUS = 2
-_MIN_GROWTH_AFTER_EARLY_CONDITION = 2  # the rows that pass are tested again, and a test can be expensive
+# A condition is applied early only if later steps multiply the rows by more than this factor, because the original
+# FILTER tests the remaining rows again, and a test can be expensive.
+_MIN_GROWTH_AFTER_EARLY_CONDITION = 2
 
 
 class PartialPlan(NamedTuple):
@@ -123,7 +126,7 @@ class PartialPlan(NamedTuple):
 
 
 def _apply_conditions(plan: PartialPlan) -> PartialPlan:
-    """Return a plan with the work and the rows that it has after the conditions that its last step makes testable."""
+    """Apply the conditions that a plan's last step makes testable, and return the plan with updated estimates."""
     testable: set[Condition] = set()
     early: set[Condition] = set()
     for condition in filter(set(plan.bindings).issuperset, plan.conditions - plan.applied_conditions):
@@ -241,8 +244,9 @@ def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunct
 def _join_halves(
     orders: dict[frozenset[int], PartialPlan], best: PartialPlan, operand_count: int
 ) -> Iterator[PartialPlan]:
-    """Yield the hash joins that beat the `best` order, each of an order with a condition and one of the other operands.
+    """Yield the hash joins of two partial orders that are cheaper than the `best` order.
 
+    One half of each join has applied a condition, and the other half has all the remaining operands.
     Such a join is cheap whether the condition keeps few rows or all, and also if the other half has a condition too.
     """
     all_positions = frozenset(range(operand_count))

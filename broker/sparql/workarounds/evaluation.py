@@ -37,7 +37,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
 }
 # An option that maps translated keys queries to the results that they may have (see `QueryTables.keys`).
 EXPECTED_KEYS_OPTION = "expected_keys"
-# The message is all that a reader process passes on of an exception.
+# This error is recognized by its message, because a reader process passes on only the message of an exception.
 KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
 

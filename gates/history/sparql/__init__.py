@@ -13,5 +13,5 @@ place. The scheduler passes each query that may have one to `runner`, which take
 4. The query is evaluated like any other, with the rows in place of the clauses (`broker/sparql/tables.py`).
 
 An update can arrive between steps 2 and 4. So step 4 first repeats the keys queries on its own snapshot of the dataset.
-If one has gained a key, the runner starts again, and its last attempt reads all keys.
+If a keys query now returns an additional key, the runner starts again. The last attempt reads all keys.
 """

@@ -24,7 +24,7 @@ from triplewire.gates.http.parameters import UrlParameters
 
 from .narrowing import KeysQueryBuilder
 
-# The other parameters of a read would cut the table, or do what the query itself does.
+# The other parameters of a read are not offered: they would truncate the table, or duplicate features of SPARQL.
 _PARAMETERS = ("from", "to", "at", "last", "every", "align", "fill", "max_hold", "restarts", "timezone", "combine")
 _MAX_CLAUSES = 64
 _FORM_ADVICE = 'a history is read with the properties of one blank node, such as [] h:key ?key ; h:from "now-1d"'
@@ -36,7 +36,7 @@ class Clause:
     Attributes:
         name: The name of the history.
         variables: The variable of each column that the clause uses.
-        keys_queries: The keys query of each column of the key that has one.
+        keys_queries: For each key column that the query restricts, the SELECT of the keys to read (`narrowing.py`).
     """
 
     def __init__(self, sparql: str, service: tree.Service, builder: KeysQueryBuilder) -> None:
@@ -138,7 +138,7 @@ class SplitQuery(NamedTuple):
 
 
 def split_query(sparql: str, defaults: Prologue) -> SplitQuery:
-    """Take the history clauses out of a query that has passed the guard. Raises `RequestError`."""
+    """Take the history clauses out of a query that has passed `check_query_limits`. Raises `RequestError`."""
     parsed = parse_query(sparql, defaults)
     builder = KeysQueryBuilder(parsed)
     clauses: list[Clause] = []

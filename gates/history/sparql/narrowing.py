@@ -6,11 +6,13 @@ conditions so far. To leave a condition out is always safe, because that can onl
 
 Not every variable links the inside of a pattern to the conditions around it:
 
-- In OPTIONAL, MINUS and EXISTS, only those do that the outer row is certain to bind. A row that disagrees about another
-  variable can still decide whether the outer row has a match.
-- In a sub-SELECT, only its plain columns do. With LIMIT or OFFSET none does, because each row can displace another.
+- In OPTIONAL, MINUS and EXISTS, a variable is a link only if the outer row is certain to bind it. A row that disagrees
+  about another variable can still decide whether the outer row has a match.
+- In a sub-SELECT, a variable is a link only if it is selected unchanged. With LIMIT or OFFSET there are no links,
+  because each row can displace another.
 
-So the conditions are written with new names, and a variable gets another name where its link ends.
+The builder therefore renames all variables in the conditions. A variable that is not a link gets different names
+inside and outside the pattern.
 """
 
 from __future__ import annotations
@@ -104,9 +106,9 @@ class KeysQueryBuilder:
                 if not self._joins_after_grouping(parent):
                     conditions += self._list_conditions(siblings, scope)
                 if isinstance(node, tree.Filter):
-                    return scope.link_only(_list_bound(elements))
+                    return scope.link_only(_list_bound_variables(elements))
                 if isinstance(node, tree.OptionalPattern | tree.Minus | tree.Lateral | tree.Bind):
-                    return scope.link_only(_list_bound(elements[:index]))
+                    return scope.link_only(_list_bound_variables(elements[:index]))
         return scope
 
     def _joins_after_grouping(self, group: tree.GroupGraphPattern) -> bool:
@@ -116,7 +118,7 @@ class KeysQueryBuilder:
 
     def _list_conditions(self, elements: Sequence[tree.GroupElement], scope: _Scope) -> Iterator[_Condition]:
         """Yield the conditions that each solution of a group with these elements meets."""
-        bound = _list_bound(elements)
+        bound = _list_bound_variables(elements)
         for element in elements:
             match element:
                 case tree.TriplesBlock():
@@ -148,7 +150,7 @@ class KeysQueryBuilder:
                 yield scope.build_condition(text, part.variables, is_filter=True)
 
     def _build_union_condition(self, groups: list[tree.GroupGraphPattern], scope: _Scope) -> _Condition:
-        shared = _list_bound([tree.UnionPattern(groups)])
+        shared = _list_bound_variables([tree.UnionPattern(groups)])
         branches = []
         for group in groups:
             conditions = list(self._list_conditions(group.elements, scope.link_only(shared)))
@@ -181,7 +183,7 @@ def _is_condition(triple: tree.Triple) -> bool:
     return not any(isinstance(term, tree.TripleTerm) for term in triple)
 
 
-def _list_bound(nodes: Iterable[tree.TreeNode]) -> set[str]:
+def _list_bound_variables(nodes: Iterable[tree.TreeNode]) -> set[str]:
     """Return the variables that each solution of some joined patterns binds, and that their conditions bind too."""
     names: set[str] = set()
     for node in nodes:
@@ -193,11 +195,11 @@ def _list_bound(nodes: Iterable[tree.TreeNode]) -> set[str]:
             case tree.Bind(tree.Term(), name):
                 names.add(name)
             case tree.NamedGraphPattern(_, group):
-                names |= _list_bound(group.elements)
+                names |= _list_bound_variables(group.elements)
             case tree.UnionPattern(groups):
-                names |= set.intersection(*(_list_bound(group.elements) for group in groups))
+                names |= set.intersection(*(_list_bound_variables(group.elements) for group in groups))
             case tree.SubSelect(select):
-                names |= _list_plain_columns(select) & _list_bound(select.written_where.elements)
+                names |= _list_plain_columns(select) & _list_bound_variables(select.written_where.elements)
     return names
 
 

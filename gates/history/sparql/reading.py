@@ -1,4 +1,4 @@
-"""The reading of a query's tables, which are either complete or an error."""
+"""The reading of a query's tables from histories. A table that would be incomplete raises an error."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Read(NamedTuple):
         selection = self.selection
         is_whole_history = selection.aggregates and selection.intervals is None and selection.start_us == MIN_TIME_US
         if is_whole_history and "time" in self.clause.variables:
-            return {}  # that time is the first of all keys that are read
+            return {}  # `time` is then the earliest time among the keys that are read, so narrowing would change it
         return {
             position: self.clause.keys_queries[column]
             for position, column in enumerate(self.history.definition.key_columns)
@@ -71,13 +71,13 @@ def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Ter
     for position, keys_query in read.list_keys_queries().items():
         if keys_query in keys:
             terms = tuple(term for term in keys[keys_query] if not isinstance(term, Triple))
-            if not terms:  # which would select all keys
+            if not terms:  # an empty tuple in `key_terms` would select all keys
                 return []
             key_terms[position] = terms
     selection = replace(read.selection, key_terms=tuple(key_terms))
     try:
         page = PageReader(read.history, snapshot, selection, now_us=now_us).read()
-    except RequestTooLarge as error:  # its advice is to read pages, which a query cannot
+    except RequestTooLarge as error:  # the original message suggests pagination, which a query cannot use
         raise RequestTooLarge(_TOO_LARGE_MESSAGE) from error
     if page.missing_periods:
         raise IncompleteRange(
@@ -88,7 +88,10 @@ def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Ter
 
 
 def _check_age(read: Read, now_us: int) -> None:
-    """Refuse a range with a bound whose points `max_age` deletes. Without a start, a range means what is kept."""
+    """Raise `IncompleteRange` if the start or the end of the range is older than the history's `max_age`.
+
+    A range without a start begins at the oldest point that the history still has.
+    """
     max_age_us = read.history.definition.max_age_us
     if max_age_us is None:
         return

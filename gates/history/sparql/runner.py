@@ -94,7 +94,8 @@ class HistoryQueryRunner:
         keys: dict[str, set[Term]] = {}
         for _ in range(_MAX_NARROWED_ATTEMPTS):
             for text in keys_queries:
-                earlier_terms = keys.pop(text, set())  # they stay, because a key that has left often returns
+                # Keep the keys of earlier attempts, because a key that has left the results often returns.
+                earlier_terms = keys.pop(text, set())
                 if (terms := await self._find_keys(replace(query, sparql=text))) is not None:
                     keys[text] = terms | earlier_terms
             with contextlib.suppress(KeysChanged):

@@ -1,7 +1,8 @@
 """Whether a graph with `store_mode = "copy"` equals the results of its stream's query.
 
-It does if it has had the initial results of a subscription, and each of that subscription's changes since. A stream
-cannot ask for the results again, so after a missed event the copy is a problem until the next subscription starts.
+The graph is an exact copy if it has received the initial results of a subscription, and each of that subscription's
+later changes. A stream cannot ask for the results again. So after a missed event, the stream reports a problem until
+the next subscription starts.
 """
 
 from __future__ import annotations
@@ -17,13 +18,16 @@ log = logging.getLogger("triplewire.gates.stream")
 
 
 class CopyState:
-    """The subscription whose results a copy has. A persistent stream stores it at `path`, as `GRAPH SUBSCRIPTION`."""
+    """A record of the subscription whose results a graph holds.
+
+    A persistent stream saves the graph's IRI and the subscription's ID in the file `path`, separated by a space.
+    """
 
     def __init__(self, config: StreamConfig, path: Path | None = None) -> None:
         self._graph = config.store_graph
         self._path = path
         self._subscription_id = ""  # empty if the copy may differ
-        self._expects_results = config.kind == "subscription"  # which it gets at each start
+        self._expects_results = config.kind == "subscription"  # such a stream gets initial results at each start
         if path is not None:
             with contextlib.suppress(OSError, ValueError):
                 graph, subscription_id = path.read_text("utf-8").split(" ", 1)

@@ -11,7 +11,7 @@ const inOwnGraph = pattern => `{ GRAPH ?graph { ${pattern} ${HOME} } } UNION { $
 const DETAILS = `?alarm tw:rule ?rule ; tw:about ?about ; tw:since ?since
       OPTIONAL { ?alarm tw:value ?value } OPTIONAL { ?alarm tw:seenAt ?seenAt } OPTIONAL { ?alarm tw:seenBy ?seenBy }`;
 
-/** All open alarms, newest first, and then those that have cleared last. */
+/** All open alarms, newest first, and then the most recently cleared ones. */
 export const ALARMS_QUERY = `PREFIX tw: <urn:triplewire:>
 SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?clearedAt ?seenAt ?seenBy {
   {

@@ -15,7 +15,7 @@ const COLUMN_OPTIONS = {
   columnTitles: "seenAt: Seen; seenBy: Seen by",
 };
 
-// Without the right `run`, a named update has the caller's own rights.
+// A caller without the `run` permission can still run a named update, but needs write access to the graph.
 const canAcknowledge = ({ seenAt, graph }) => !seenAt && (mayRun(UPDATE_NAME) || mayWriteGraph(graph?.value ?? ""));
 
 /** Buttons that acknowledge an alarm. */
