@@ -252,3 +252,12 @@ def test_client_and_command_take_relative_times(broker, capsys):
     assert cli.run([*command, "--from=now-2d", "--delete", "--yes"]) == 0
     with SparqlClient(broker.http) as client:
         assert len(client.points("observations", key=f"{EX}ago", start="now-1w/d")) == 2
+
+
+def test_runaway_query_with_a_clause_ends_at_the_time_limit(tmp_path):
+    numbers = " ".join(map(str, range(200)))
+    product = " ".join(f"?s :number ?n{index} ." for index in range(6))
+    with run_broker("--data", str(tmp_path), "--set=limits.query_s=0.5") as broker:
+        set_value(broker, "a", 1)
+        update(broker, f"INSERT {{ :a :number ?n }} WHERE {{ VALUES ?n {{ {numbers} }} }}")
+        assert send(broker, f"SELECT (COUNT(*) AS ?count) {{ {CLAUSE} {product} }}").status_code == 504
