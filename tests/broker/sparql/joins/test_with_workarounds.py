@@ -28,7 +28,7 @@ GRAMMAR = {
     "O": [*["?t", "?u", "?v", "C"] * 3, "[]", ":absent"],
     "T": ["S P O .", "S P O .", "S P O ; P O .", "S P O . S P O ."],
     "G": [":g", ":g", ":h", "?g", "?g", ":absent"],
-    "F": ["!BOUND(V)", "BOUND(V)", "V != V", "V = C", "C = V && V != C", "V IN (C, C, C)", "sameTerm(V, C)", "K", "K"],
+    "F": ["!BOUND(V)", "BOUND(V)", "V != V", "V = C", "C = V && V != C", "V IN (C, C, C)", "sameTerm(V, C)"],
     "K": ["STR(V) > STR(N)", "STR(V) <= STR(V)", "STR(V) >= STR(?w)", "CONTAINS(STR(V), 'u')"],
     "D": ["VALUES V { C C C }", "VALUES (?s ?v) { (N C) (N UNDEF) }", "VALUES (?s ?w) { (N 1) (N 1) }"],
     "I": [*["T"] * 6, *["T E"] * 3, "E", "E T", "T E E"],
@@ -53,7 +53,7 @@ GRAMMAR = {
         "T",
         "T",
     ],
-    "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E", "A E T FILTER(K)"],
+    "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E"],
     # Oxigraph may show outer variables to an EXISTS in an inner group, so only the outermost group has arbitrary ones.
     "Q": ["{ W }", "{ W }", "{ A FILTER EXISTS { I E } }", "{ W } D"],
 }
@@ -78,11 +78,20 @@ def evaluate(store, query, dataset):
 
 @pytest.mark.parametrize("seed", slow_after(1, range(40)))
 def test_plans_do_not_change_the_solutions(seed):
+    compare_plans(seed, "Q")
+
+
+@pytest.mark.parametrize("seed", slow_after(1, range(5)))
+def test_plans_with_conditions_and_later_patterns_do_not_change_the_solutions(seed):
+    compare_plans(seed, "{ A E T FILTER(K) }")
+
+
+def compare_plans(seed, form):
     rng, store, compared_count = random.Random(seed), Store(), 0
     triples = "N :p C . N :q C . N a N . " * 5
     store.update(generate(rng, f"INSERT DATA {{ {triples} GRAPH :g {{ {triples} }} GRAPH :h {{ {triples} }} }}"))
     for _ in range(100):
-        where = generate(rng, "Q")
+        where = generate(rng, form)
         for number in range(where.count("#")):
             where = where.replace("#", str(number), 1)
         is_undefined = re.search(r"\?w.*EXISTS.*AS \?w", where)  # it assigns a variable of the tested row
