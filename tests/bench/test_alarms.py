@@ -1,4 +1,4 @@
-"""CPU time of a reading under one alarm rule, and under the four triggers that do the same job."""
+"""CPU time of a reading under one alarm rule, and under the four triggers and the policy that do the same job."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from support.alarms import ALARM_TRIGGERS, DELAYED
 from support.reloading import ReloadableBroker
 
 RULE = DELAYED | {"query": "SELECT * { ?s <urn:t> ?t ; <urn:at> ?at ; b:limit ?limit }", "for": "PT10M"}
-SECTIONS_BY_PREFIX = {"b": {"triggers": ALARM_TRIGGERS}, "tw": {"alarms": {"warm": RULE}}}
+RETENTION = {"alarms": {"time_property": "b:clearedAt", "max_age": "P30D"}}
+SECTIONS_BY_PREFIX = {"b": {"triggers": ALARM_TRIGGERS, "retention": RETENTION}, "tw": {"alarms": {"warm": RULE}}}
 PREFIXES = {"b": "http://building.example/", "tw": "urn:triplewire:"}
 ROUND_COUNT, WARM_UP_ROUND_COUNT, REPORTING_SENSOR_COUNT = 35, 5, 100
 

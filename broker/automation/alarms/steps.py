@@ -132,14 +132,22 @@ class StepWriter:
         is_open = self._format_is_open()
         is_seen = self._format_state({alarm_terms.SEEN_AT: query.create_variable("seenAt")})
         now = query.create_variable("now")
-        abnormal_rows = f"{is_open} {self._format_rows()} FILTER(!COALESCE({is_normal}, false))"
-        # With NOT EXISTS in place of MINUS, a query with LIMIT or with a computed key would not be incremental.
+        is_abnormal = query.create_variable("isAbnormal")
+        # An alarm has a group only if its key has a row, or if it has been acknowledged.
         return self._format_update(
             delete=f"{is_open} {self._format_link()}",
             insert=self._format_state({alarm_terms.CLEARED_AT: now}),
             where=f"""
-                {{ {is_open} {self._format_rows()} }} UNION {{ {is_open} {is_seen} }}
-                MINUS {{ SELECT {self._alarm} {{ {abnormal_rows} }} }}
+                {is_open}
+                {{
+                    SELECT {self._alarm} {{
+                        {{ {is_open} {is_seen} }} UNION {{
+                            {is_open} {self._format_rows()}
+                            BIND(IF(COALESCE({is_normal}, false), {NO_VALUE}, true) AS {is_abnormal})
+                        }}
+                    }}
+                    GROUP BY {self._alarm} HAVING(COUNT({is_abnormal}) = 0)
+                }}
                 BIND(NOW() AS {now})""",
         )
 
