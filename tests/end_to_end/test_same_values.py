@@ -283,10 +283,19 @@ def test_graphs_of_inference_and_validation(tmp_path, section, setting, text, ki
 def test_graphs_of_retention():
     def list_covered(name):
         policy = {"time_property": "ex:at", "max_age": "1d", "graphs": [name]}
-        rule = check_settings(build_config(retention={"old": policy})).sections[AutomationPart].expiry_rules["old"]
-        return {graph.value for graph in rule.graphs}
+        sections = check_settings(build_config(retention={"old": policy})).sections[AutomationPart]
+        return {graph.value for graph in sections.expiry_rules["retention.old"].graphs}
 
     assert_meanings(list_covered, DECLARED_ONLY)
+
+
+def test_graph_of_an_alarm_rule():
+    def list_graphs(name):
+        rule = {"query": "SELECT * { ?s ex:t ?t }", "key": "s", "when": "?t > 30", "graph": name}
+        sections = check_settings(build_config(alarms={"warm": rule})).sections[AutomationPart]
+        return {sections.alarm_rules["warm"].graph.value}
+
+    assert_meanings(list_graphs, DECLARED_ONLY)
 
 
 @pytest.mark.parametrize("key", ["read", "write"])
