@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import random
 import re
-import secrets
 import socket
 import subprocess
 import time
 from dataclasses import dataclass
+from itertools import cycle
 from pathlib import Path
 
 import psutil
@@ -17,10 +19,22 @@ from .processes import find_children
 from .running_program import RunningProgram, start_program
 
 
+def _list_own_ports() -> list[int]:
+    """Return this test worker's share of the ports, shuffled. A server can take seconds to bind its port."""
+    worker_number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    worker_count = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    ports = list(range(20_000 + worker_number, 32_000, worker_count))
+    random.Random().shuffle(ports)
+    return ports
+
+
+_PORTS = cycle(_list_own_ports())
+
+
 def free_port() -> int:
     """Find an unused port below the ephemeral range, so that no outgoing connection takes it while a server starts."""
     while True:
-        port = 20_000 + secrets.randbelow(12_000)
+        port = next(_PORTS)
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port
