@@ -72,6 +72,7 @@ class RelayLinks(Row):
         time.sleep(2)  # Those events expire at the other relays. Only the newest batch is retained longer.
         self.send_more()
         self.link.restore()
+        self.expect_delivery()  # before a newer batch lets this one expire too
         self.expect_recovery()
         assert GAP_EVENT_TYPE in [event.get("Event-Type") for event in self.list_events()]
 
