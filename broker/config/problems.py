@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from triplewire.broker.errors import ConfigError, InvalidSettings
+from triplewire.broker.errors import ConfigError, InvalidSetting, InvalidSettings, RequestError, SparqlSyntaxError
 
 
 class ProblemCollector:
@@ -42,6 +42,17 @@ class ProblemCollector:
         """Raise the combination of the recorded errors, if there are any."""
         if self._errors:
             raise self.combine()
+
+
+@contextlib.contextmanager
+def translate_setting_errors(setting: str) -> Iterator[None]:
+    """Translate a `RequestError` of the block into an `InvalidSetting` that names `setting`."""
+    try:
+        yield
+    except SparqlSyntaxError as error:
+        raise InvalidSetting(setting, error.reason or error.description, error.line or 1) from error
+    except RequestError as error:
+        raise InvalidSetting(setting, error.description) from error
 
 
 def list_problems(error: ConfigError) -> list[ConfigError]:

@@ -8,7 +8,8 @@ from dataclasses import replace
 from functools import partial
 
 from triplewire.broker.config import Config
-from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
+from triplewire.broker.config.problems import translate_setting_errors
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.prologue import format_prefix_declarations, is_valid_prefix_name, select_used_prefixes
@@ -54,14 +55,10 @@ class HistoryDefinition:
         self.query = Query(f"{format_prefix_declarations(declared_prefixes)} {settings.query}")
         self.analyze_query = analyze_query
         self.limits = DataflowLimits.from_config(config.limits)
-        try:
+        with translate_setting_errors(f"history.{name}.query"):
             check_query_limits(settings.query, config.limits)
             analysis = analyze_query(Query(settings.query))
             analysis.parse()
-        except SparqlSyntaxError as error:
-            raise InvalidSetting(f"history.{name}.query", error.reason or error.description, error.line or 1) from error
-        except RequestError as error:
-            raise self._invalid("query", error.description) from error
         self._plan_query(analysis)
         self.key_variables = tuple(variable.removeprefix("?") for variable in settings.key)
         self.value_variable = settings.value.removeprefix("?")

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator
 from itertools import count
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.config import AlarmConfig, Config
+from triplewire.broker.config.problems import translate_setting_errors
 from triplewire.broker.derived_graphs import SourceGraph
-from triplewire.broker.errors import InvalidSetting, MalformedRequest, RequestError, SparqlSyntaxError
+from triplewire.broker.errors import InvalidSetting, MalformedRequest, SparqlSyntaxError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.diagnosis import syntax_error
 from triplewire.broker.sparql.guard import check_query_limits
@@ -21,17 +20,6 @@ from triplewire.broker.sparql.validation import check_syntax
 from .text_values import format_text_test
 
 NO_VALUE = "COALESCE()"  # an expression that always fails (SPARQL 1.1 Query, 17.4.1.3)
-
-
-@contextlib.contextmanager
-def translate_setting_errors(setting: str) -> Iterator[None]:
-    """Translate a `RequestError` of the block into an `InvalidSetting` that names `setting`."""
-    try:
-        yield
-    except SparqlSyntaxError as error:
-        raise InvalidSetting(setting, error.reason or error.description, error.line or 1) from error
-    except RequestError as error:
-        raise InvalidSetting(setting, error.description) from error
 
 
 class AlarmQuery:

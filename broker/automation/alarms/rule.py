@@ -10,6 +10,7 @@ from triplewire.broker.alarm_terms import ALARM, CLEARED_AT, SEEN_AT, SEEN_BY, R
 from triplewire.broker.automation.expiry_rule import ExpiryRule, parse_iri_setting
 from triplewire.broker.automation.trigger_update import TriggerUpdate
 from triplewire.broker.config import Config, NamedUpdateConfig, RetentionConfig
+from triplewire.broker.config.problems import translate_setting_errors
 from triplewire.broker.derived_graphs import SourceGraph, is_derived_graph
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Update
@@ -17,7 +18,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND
 
-from .query import AlarmQuery, translate_setting_errors
+from .query import AlarmQuery
 from .steps import StepWriter, format_in_graph
 
 _MAX_DELAY_DAYS = 36_500
@@ -40,7 +41,6 @@ class AlarmRule:
     def __init__(self, name: str, config: Config) -> None:
         section = config.alarms[name]
         terms = RuleTerms.from_name(name)
-        self.name = name
         self.path = f"alarms.{name}"
         self.graph = _parse_graph(name, config)
         self.delay_ns = _parse_delay_ns(f"{self.path}.for", section.for_)

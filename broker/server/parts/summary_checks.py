@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from triplewire.broker.config import Config
-from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
+from triplewire.broker.config.problems import translate_setting_errors
+from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
@@ -18,13 +19,9 @@ def check_summary(name: str, config: Config) -> None:
 
     setting = f"summaries.{name}.query"
     sparql = config.summaries[name].query
-    try:
+    with translate_setting_errors(setting):
         check_query(sparql, config)
         template = _parse(sparql, config).syntax_tree.construct_template
-    except SparqlSyntaxError as error:
-        raise InvalidSetting(setting, error.reason or error.description, error.line or 1) from error
-    except RequestError as error:
-        raise InvalidSetting(setting, error.description) from error
     if template is None:
         raise InvalidSetting(setting, "write a CONSTRUCT query, whose triples become the summary's graph")
     for block in template.elements:

@@ -12,8 +12,8 @@ from triplewire.broker.sparql.validation import check_syntax
 from .clauses import split_query
 
 
-def check_query(sparql: str, config: Config) -> set[str]:
-    """Check a query against the settings, and return the names of the histories that it reads.
+def check_query(sparql: str, config: Config) -> None:
+    """Check a query against the settings.
 
     Raises:
         RequestError: The broker would refuse the query.
@@ -28,4 +28,3 @@ def check_query(sparql: str, config: Config) -> set[str]:
         clause.check_name([name for name, section in config.history.items() if section.is_enabled])
         if key := config.history[clause.name].key:  # the history's own check reports a missing key
             clause.build_selection([variable.removeprefix("?") for variable in key])
-    return {clause.name for clause in parts.clauses}
