@@ -464,22 +464,22 @@ class Core:
         return CoreRequestOutcome(subscriber_messages=tuple(messages))
 
     def advance_overdue_clock(self, spuid: str) -> CoreRequestOutcome | None:
-        """Do the work of the next tick for one subscription. Return None if time has not changed its results."""
+        """Do the work of the next tick for one subscription. Return None if its clock is not due."""
         group = self._subscriptions.find_query_group(spuid)
-        if group is None or group.query_clock is None:
-            return None
-        due_at_ns = group.query_clock.next_deadline_ns
-        if due_at_ns is None or due_at_ns > self._request_time_ns:
+        if group is None or group.query_clock is None or not self._is_due(group.query_clock):
             return None
         with self._store_lock:
             messages = self._advance_if_due(group, group.query_clock)
             group.query_clock.schedule_next_deadline(force=True)
             return self._attach_background_output(CoreRequestOutcome(subscriber_messages=tuple(messages)))
 
+    def _is_due(self, clock: QueryClock) -> bool:
+        due_at_ns = clock.next_deadline_ns
+        return due_at_ns is not None and due_at_ns <= self._request_time_ns
+
     def _advance_if_due(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
         """Advance a group's NOW() if its next deadline has come, and return the messages that this causes."""
-        due_at_ns = clock.next_deadline_ns
-        if due_at_ns is None or due_at_ns > self._request_time_ns:
+        if not self._is_due(clock):
             return []
         if clock.is_held:
             self.clock_hold.release_early(group)
