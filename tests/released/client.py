@@ -100,7 +100,7 @@ def _format_term(term: dict) -> str:
 
 
 def _label_blank_nodes(quads: list[list[str]]) -> dict[str, str]:
-    """Label each blank node by a hash of its quads, and repeat that until no more nodes are told apart."""
+    """Label each blank node by a hash of its quads, and repeat that until it distinguishes no further nodes."""
     quads_by_node = defaultdict(list)
     for quad in quads:
         for term in set(quad):

@@ -1,4 +1,4 @@
-"""What happens to stored alarms when their rule is edited or removed."""
+"""Tests of the stored alarms of a rule that is edited or removed."""
 
 from __future__ import annotations
 
