@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote
 from pyoxigraph import DefaultGraph, NamedNode, Store
 
 from .errors import Forbidden, InvalidSetting
-from .rights import DEFAULT_GRAPH, Rights
+from .rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, Rights
 from .values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
@@ -101,10 +101,11 @@ def _parse_name(name: str) -> DerivedGraph | None:
 
 
 class GraphSelection:
-    """The source graphs that a setting lists. The broker's own names and blank nodes are never among them.
+    """The source graphs that a setting lists. Blank nodes are never among them.
 
     Args:
-        entries: Full IRIs, starts of IRIs that end in `*`, "default" for the default graph, and "*" for all graphs.
+        entries: Full IRIs, starts of IRIs that end in `*`, "default" for the default graph, "self" for the own graphs
+            of all users, and "*" for all graphs that are not under `urn:triplewire:`.
         setting: The name of the setting, for errors.
 
     Raises:
@@ -114,7 +115,8 @@ class GraphSelection:
     def __init__(self, entries: Iterable[str], setting: str) -> None:
         entries = set(entries)
         self._has_default_graph = not entries.isdisjoint({"default", "*"})
-        entries.discard("default")
+        self._has_own_graphs = OWN_GRAPH in entries
+        entries -= {"default", OWN_GRAPH}
         for entry in sorted(entries - {"*"}):
             _check_entry(entry, setting)
         self._iris = frozenset(entry for entry in entries if not entry.endswith("*"))
@@ -124,11 +126,15 @@ class GraphSelection:
         if type(graph) is not NamedNode:
             return self._has_default_graph and type(graph) is DefaultGraph
         iri = graph.value
-        return iri in self._iris or (iri.startswith(self._prefixes) and not iri.startswith(_NAMESPACE))
+        if iri.startswith(_NAMESPACE):
+            return self._has_own_graphs and iri.startswith(CALLER_NAMESPACE)
+        return iri in self._iris or iri.startswith(self._prefixes)
 
 
 def _check_entry(entry: str, setting: str) -> None:
     iri = entry.removesuffix("*")
+    if iri.startswith(CALLER_NAMESPACE):
+        raise InvalidSetting(setting, f'{entry!r:.200} cannot be listed; write "self" for the own graphs of all users')
     if iri.startswith(_NAMESPACE):
         raise InvalidSetting(setting, f"{entry!r:.200} is under {_NAMESPACE}, which is the broker's own; remove it")
     if "*" in iri:
@@ -151,8 +157,8 @@ def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
     """
     if rights.readable_graphs is None:
         return rights
-    readable = set()
-    for name in rights.readable_graphs:
+    readable = set(rights.readable_graphs & {OWN_GRAPH})  # extend the rights again when that graph has its IRI
+    for name in rights.readable_graphs - {OWN_GRAPH}:
         graph = DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
         if graph == INFERRED_GRAPH or not is_derived_graph(graph):
             readable.add(name)

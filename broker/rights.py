@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import TypeAlias
 
@@ -20,6 +20,9 @@ StreamSet: TypeAlias = frozenset[str] | None
 # Names of the updates in the settings. None means all of them.
 UpdateSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
+# Stands for the caller's own graph until the caller is known (`Rights.resolve_own_graph`). It is no valid IRI.
+OWN_GRAPH = "self"
+CALLER_NAMESPACE = "urn:triplewire:user:"  # of the callers' IRIs, which also name their own graphs
 NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 # Keeps a host application's users apart from OAuth clients, which cannot register a name with this character.
@@ -94,6 +97,28 @@ class Rights:
         """Return whether the client may run a named update, even without the rights that its text would need."""
         return self.runnable_updates is None or update_name in self.runnable_updates
 
+    @property
+    def has_own_graph(self) -> bool:
+        """Whether any of the rights is on `OWN_GRAPH`."""
+        graph_sets = self.readable_graphs, self.appendable_graphs, self.writable_graphs
+        return any(graphs is not None and OWN_GRAPH in graphs for graphs in graph_sets)
+
+    def resolve_own_graph(self, caller_iri: str | None) -> Rights:
+        """Return the rights with the caller's IRI in place of `OWN_GRAPH`, or with neither if the IRI is None."""
+
+        def resolve(graphs: GraphSet) -> GraphSet:
+            if graphs is None or OWN_GRAPH not in graphs:
+                return graphs
+            others = graphs - {OWN_GRAPH}
+            return others if caller_iri is None else others | {caller_iri}
+
+        return replace(
+            self,
+            readable_graphs=resolve(self.readable_graphs),
+            appendable_graphs=resolve(self.appendable_graphs),
+            writable_graphs=resolve(self.writable_graphs),
+        )
+
     def __or__(self, other: Rights) -> Rights:
         return Rights(
             unite_names(self.readable_graphs, other.readable_graphs),
@@ -131,17 +156,27 @@ def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
 
 
 def parse_graph_name(name: str) -> str:
-    """Return the entry of a `GraphSet` for a graph that permissions name by its IRI or as "default".
+    """Return the entry of a `GraphSet` for a graph that permissions name by its IRI, as "default" or as "self".
 
     Raises:
         ValueError: The name is invalid. The message also mentions "*", which the caller handles.
     """
     if name == "default":
         return DEFAULT_GRAPH
+    if name == OWN_GRAPH:
+        return OWN_GRAPH
     try:
         return NamedNode(name).value
     except ValueError:
-        raise ValueError(f'{name!r:.200} is neither an absolute IRI nor "default" nor "*"') from None
+        raise ValueError(f'{name!r:.200} is neither an absolute IRI, nor "default", "self" or "*"') from None
+
+
+def describe_graph_pattern(name: str) -> str:
+    """Return a warning if the name of a graph in the permissions looks like a pattern, and otherwise ""."""
+    if not name.endswith("*") or name == "*":
+        return ""
+    remedy = 'write "self" for each user\'s own graph' if name.startswith(CALLER_NAMESPACE) else "list each graph"
+    return f"{name!r:.200} grants only the graph with exactly that name, because rights have no patterns; {remedy}"
 
 
 def resolve_readable_dataset(

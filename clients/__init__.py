@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.flows import Method
     from triplewire.clients.protocol.histories import History, Period
     from triplewire.clients.protocol.history_edits import Backfill, Deletion, HistoryEdit, Rename
+    from triplewire.clients.protocol.identity import Identity
     from triplewire.jsap.values import Iri
 
     from .aggregator import Aggregator, AsyncAggregator
@@ -83,6 +84,7 @@ __all__ = [
     "HistoryEdit",
     "HistoryEditor",
     "HistoryIncomplete",
+    "Identity",
     "Iri",
     "LiveQuery",
     "LiveState",
@@ -116,6 +118,7 @@ _LAZY_EXPORTS_BY_MODULE = {
     ".protocol.flows": ("Method",),
     ".protocol.histories": ("History", "Period"),
     ".protocol.history_edits": ("Backfill", "Deletion", "HistoryEdit", "Rename"),
+    ".protocol.identity": ("Identity",),
     ".history_editor": ("AsyncHistoryEditor", "HistoryEditor"),
     ".generic": ("AsyncGenericClient", "GenericClient"),
     ".live_query": ("LiveQuery", "LiveState", "SubscriptionStatus"),

@@ -12,10 +12,11 @@ class NamedUpdateConfig:
     update: str = ""
     types: dict[str, str] = field(default_factory=dict)
     caller: str = ""
+    caller_name: str = ""
     jsap: FileName = ""
     id: str = ""
 
     @property
     def is_enabled(self) -> bool:
         """Whether any of the section's settings is given."""
-        return bool(self.update or self.types or self.caller or self.jsap or self.id)
+        return bool(self.update or self.types or self.caller or self.caller_name or self.jsap or self.id)

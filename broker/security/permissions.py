@@ -12,6 +12,8 @@ That group also lists the named updates that the person may run.
 Callers without a login get `[anonymous]`, if the file has that section. It grants no streams and no administration, and
 adds nothing to the permissions of any client.
 
+The graph "self" stays a placeholder in the rights of a section, until `resolve_own_graph` gets a caller's IRI.
+
 A graph's name with a declared prefix grants both its meanings (see `values/graph_names.py`). Each such entry gets a
 warning, because declaring a prefix in another file then widens a right.
 """
@@ -35,6 +37,7 @@ from triplewire.broker.rights import (
     Rights,
     Scope,
     StreamSet,
+    describe_graph_pattern,
     parse_graph_name,
 )
 from triplewire.broker.text_files import parse_toml
@@ -201,6 +204,10 @@ class Permissions:
         )
         return role.scopes, role.limit_rights(rights)
 
+    def resolve_own_graph(self, rights: Rights, caller_iri: str | None) -> Rights:
+        """Return `rights` with the caller's graph in place of "self", and with the graphs that are derived from it."""
+        return extend_rights(rights.resolve_own_graph(caller_iri), self._source_graphs)
+
     def is_listed_for_registration(self, identity: str) -> bool:
         """Return whether the file has an entry for `identity` that lets it register with this broker."""
         return self._find_entry(identity, is_provider_token=False) is not None
@@ -296,6 +303,8 @@ class _GraphListParser:
             raise ConfigError(f"{path}.{key}: {error}") from error
 
     def _describe_doubt(self, name: str) -> str:
+        if warning := describe_graph_pattern(name):
+            return warning
         if has_undeclared_prefix(name, self._prefixes):
             return describe_undeclared_prefix(name)
         if find_literal_meaning(name, self._prefixes) is None:
@@ -322,6 +331,8 @@ def _parse_anonymous(table: Any, graphs: _GraphListParser) -> ScopesAndRights | 
     for scope in _SCOPES_WITH_LOGIN_ONLY:
         if scope in scopes:
             raise ConfigError(f"anonymous.scopes: callers without a login cannot have the scope {scope.value}")
+    if rights.has_own_graph:
+        raise ConfigError('anonymous: callers without a login have no graph of their own; remove "self"')
     if not scopes and not rights.may_run_any:
         return None
     return scopes, replace(rights, consumable_streams=frozenset())

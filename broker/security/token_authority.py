@@ -21,6 +21,7 @@ from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, Access, Scope, 
 
 from .anonymous import BEARER_CHALLENGE, AnonymousAccess, format_anonymous_client_id
 from .authority import RevocationList
+from .callers import CallerIris
 from .change_notifier import ChangeNotifier
 from .claims import TokenClaims
 from .jws import MAX_TOKEN_CHARS, Jws, invalid_token_error, quote_public_value, unknown_issuer_error
@@ -80,7 +81,7 @@ class TokenAuthority:
     It caches up to `max_cached_tokens` tokens.
 
     A provider's tokens are cached for as long as its keys. If `local_token_issuer` is None, only the provider's tokens
-    are valid.
+    are valid. Without `callers`, as at a server that has no dataset, no client has a graph of its own.
     """
 
     def __init__(
@@ -90,6 +91,7 @@ class TokenAuthority:
         revocations: RevocationList,
         identity_provider: IdentityProvider | None = None,
         *,
+        callers: CallerIris | None = None,
         max_cached_tokens: int = 10_000,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
@@ -110,6 +112,7 @@ class TokenAuthority:
         self._permissions = permissions
         self._revocations = revocations
         self._identity_provider = identity_provider
+        self._callers = callers
         self._max_cached_tokens = max_cached_tokens
         self._wall_clock = wall_clock
         self._permissions_version = 0
@@ -252,7 +255,7 @@ class TokenAuthority:
             is_provider_token=is_from_provider
         ):
             client_id = qualify_client_id(client_id, claims.issuer)
-        return TokenAccess(
+        access = TokenAccess(
             client_id,
             scopes,
             rights,
@@ -265,3 +268,7 @@ class TokenAuthority:
             claims=claims,
             is_from_provider=is_from_provider,
         )
+        if not rights.has_own_graph:
+            return access
+        caller_iri = None if self._callers is None else self._callers.find(access)
+        return replace(access, rights=self._permissions.resolve_own_graph(rights, caller_iri))

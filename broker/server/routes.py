@@ -10,6 +10,7 @@ from triplewire.broker.config import Config, PathsConfig
 from triplewire.broker.replication import restricted_writes
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.security.callers import CallerIris
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
 from triplewire.broker.wire.reload import RELOAD_URL_PATH
@@ -133,7 +134,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         config.http.event_ping_s,
         broker.operations_monitor.subscriber_connections,
     )
-    whoami_gate = whoami.WhoamiGate(config.security.provider)
+    whoami_gate = whoami.WhoamiGate(config.security.provider, CallerIris(config))
     router.add_route(whoami.WHOAMI_URL_PATH, whoami_gate, whoami.METHODS, None, also_admits=Caller.ANONYMOUS)
     prefixes_gate = prefixes.PrefixesGate(lambda: broker.engine.store.sparql_config.prefixes)
     router.add_route(prefixes.PREFIXES_URL_PATH, prefixes_gate, prefixes.METHODS, None, also_admits=Caller.ANONYMOUS)

@@ -32,7 +32,6 @@ from triplewire.broker.derived_graphs import (
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Term
 from triplewire.broker.rdf_files import RDF_FORMATS
-from triplewire.broker.rights import parse_graph_name
 from triplewire.broker.values.namespaces import SHACL
 from triplewire.broker.wire.serializers import keep_carriage_returns
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
@@ -164,10 +163,9 @@ def validate(
 
 def _parse_source(name: str) -> SourceGraph:
     try:
-        iri = parse_graph_name(name)
+        return DefaultGraph() if name == "default" else NamedNode(name)
     except ValueError:
         raise click.BadParameter(f'{name!r} is neither an absolute IRI nor "default"', param_hint="--graph") from None
-    return NamedNode(iri) if iri else DefaultGraph()
 
 
 def _read_current_reports(client: SparqlClient, sources: Sequence[SourceGraph], wait_s: float) -> list[Triple]:

@@ -29,6 +29,7 @@ from triplewire.clients.protocol.flows import HttpFlow, SparqlRequestFlows
 from triplewire.clients.protocol.histories import History, PointOptions, list_histories, locate_history, read_points
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
+from triplewire.clients.protocol.identity import Identity, fetch_identity
 from triplewire.clients.protocol.in_process import InProcessTransport
 from triplewire.clients.protocol.websocket import MessageSocket
 from triplewire.clients.rows import Row, results_to_rows
@@ -192,6 +193,11 @@ class AsyncConnection(AsyncClosing):
             request.url, lambda url: self._flows.query(url, request.operation, request.http_method)
         )
         return results_to_rows(results)
+
+    async def whoami(self) -> Identity:
+        """Return the client's own name and IRI. See `Connection.whoami`."""
+        self.check_process()
+        return await self._read_with_retries(self._require_query_url(), partial(fetch_identity, self._flows))
 
     async def histories(self) -> list[History]:
         """Return the histories that the broker records. See `Connection.histories`."""

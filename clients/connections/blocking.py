@@ -13,6 +13,7 @@ from triplewire.clients.changes import Change
 from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.histories import History, Period, PointOptions
+from triplewire.clients.protocol.identity import Identity
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.rows import Row
 from triplewire.jsap.profile import Profile
@@ -73,6 +74,10 @@ class Connection(Closing):
             ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
         return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.query(query, values, **bindings))
+
+    def whoami(self) -> Identity:
+        """Return the name and the IRI under which the broker knows this client. Raises like `query`."""
+        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.whoami())
 
     def histories(self) -> list[History]:
         """Return the histories that the broker records and the client may read. Raises like `query`."""

@@ -46,6 +46,7 @@ NAMES_BY_SECTION = {
         "clients.connections.asynchronous.Batch",
         "clients.Change",
         "clients.QuadCounts",
+        "clients.Identity",
         "clients.Row",
         "clients.Iri",
         "jsap.values.Text",

@@ -12,6 +12,7 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
+from functools import lru_cache
 from typing import TypeAlias
 
 from starlette.concurrency import run_in_threadpool
@@ -20,8 +21,17 @@ from starlette.requests import HTTPConnection
 
 from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import BrokerError, EngineError, Forbidden
-from triplewire.broker.rights import GRANTED_USER_PREFIX, Access, GraphSet, Rights, Scope, parse_graph_name
+from triplewire.broker.rights import (
+    GRANTED_USER_PREFIX,
+    Access,
+    GraphSet,
+    Rights,
+    Scope,
+    describe_graph_pattern,
+    parse_graph_name,
+)
 from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.security.callers import format_granted_user_iri
 
 from .asgi import GRANTED_AUTHORITY_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
 from .origin_check import refuse_request
@@ -35,7 +45,8 @@ _REFUSAL_CODE = "not_admitted"
 class Grant:
     """The name and the rights of a user whom the host application admits. What is not listed is denied.
 
-    Graphs are named by their IRIs, by `"default"` for the default graph, or by `"*"` for all graphs.
+    Graphs are named by their IRIs, by `"default"` for the default graph, by `"self"` for the user's own graph, or by
+    `"*"` for all graphs.
 
     Args:
         user: A name that is unique to the user. Each name has its own quotas, idempotency keys and subscriptions.
@@ -75,6 +86,8 @@ class Grant:
         update_names = frozenset({run} if isinstance(run, str) else run)
         runnable = None if "*" in update_names else update_names
         rights = Rights(readable, appendable, writable, frozenset(), listed_streams, runnable_updates=runnable)
+        if rights.has_own_graph:
+            rights = rights.resolve_own_graph(format_granted_user_iri(user))
         self.access = Access(f"{GRANTED_USER_PREFIX}{user}", frozenset(scopes), rights)
 
 
@@ -83,9 +96,19 @@ def _parse_graphs(graphs: str | Iterable[str], argument: str) -> GraphSet:
     if "*" in names:
         return None
     try:
-        return frozenset(map(parse_graph_name, names))
+        parsed_names = frozenset(map(parse_graph_name, names))
     except ValueError as error:
         raise ValueError(f"{argument}: {error}") from None
+    for name in parsed_names:
+        if warning := describe_graph_pattern(name):
+            _warn_once(f"Grant, {argument}: {warning}")
+    return parsed_names
+
+
+@lru_cache(maxsize=1024)
+def _warn_once(warning: str) -> None:
+    """Log a warning only the first time, because an application creates a `Grant` for each request."""
+    log.warning("%s", warning)
 
 
 AuthorizeFunction: TypeAlias = Callable[[HTTPConnection], Grant | bool | Awaitable[Grant | bool | None] | None]

@@ -13,13 +13,14 @@ from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
 from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
 from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
+from triplewire.broker.security.callers import CallerIris, get_caller_name
+from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.terms import ForcedBinding, format_term
 from triplewire.jsap.variable_scan import scan_variables
 
-from .callers import CallerIris
 from .text_checks import check_text
 from .values import ValueType, parse_values
 
@@ -38,7 +39,8 @@ class NamedUpdate:
         path = f"updates.{name}"
         self._name = name
         self._caller_variable = section.caller.removeprefix("?")
-        self.configured = _load_update(name, section, self._caller_variable, config)
+        self._caller_name_variable = section.caller_name.removeprefix("?")
+        self.configured = _load_update(name, section, config)
         profile = self.configured.profile
         self._bindings = profile.updates[self.configured.id].forced_bindings
         try:
@@ -46,7 +48,7 @@ class NamedUpdate:
             self._types = {
                 variable: ValueType(binding, profile.namespaces)
                 for variable, binding in self._bindings.items()
-                if variable != self._caller_variable
+                if variable not in {self._caller_variable, self._caller_name_variable}
             }
         except (ValueError, ProfileError, RequestError, SyntaxError) as error:
             raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
@@ -71,6 +73,8 @@ class NamedUpdate:
         values = self._read_values(parse_values(values_text))
         if self._caller_variable:
             values[self._caller_variable] = f"<{callers.identify(access)}>"
+        if self._caller_name_variable:
+            values[self._caller_name_variable] = get_caller_name(access)
         rights = access.rights
         is_trusted = rights.may_run(self._name)
         if is_trusted:
@@ -88,7 +92,7 @@ class NamedUpdate:
 
     def _read_values(self, members: Mapping[str, Any]) -> dict[str, object]:
         for name in members:
-            if name == self._caller_variable:
+            if name and name in {self._caller_variable, self._caller_name_variable}:
                 raise MalformedRequest(f"?{name} is the caller, whom the broker fills in; send no value for it")
             if name not in self._types:
                 hint = format_similar_or_all_names_hint(name[:100], self._types)
@@ -131,24 +135,38 @@ def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet, graphs_
     return ALL_RIGHTS if rights == ALL_RIGHTS else rights
 
 
-def _load_update(name: str, section: NamedUpdateConfig, caller: str, config: Config) -> ConfiguredUpdate:
+def _load_update(name: str, section: NamedUpdateConfig, config: Config) -> ConfiguredUpdate:
     path = f"updates.{name}"
     if section.update:
-        _check_caller(path, caller, section.update)
-        if caller in section.types:
-            raise InvalidSetting(f"{path}.types", f"?{caller} is the caller, which is always an IRI; remove it here")
-        source = InputConfig(update=section.update, types=section.types | ({caller: "iri"} if caller else {}))
+        types = dict(section.types)
+        for variable, binding in _create_caller_bindings(path, section, section.update).items():
+            if variable in types:
+                raise InvalidSetting(f"{path}.types", f"the broker fills in ?{variable} for the caller; remove it here")
+            types[variable] = binding.datatype or "iri"
+        source = InputConfig(update=section.update, types=types)
         return load_configured_update(path, source, config, variables_setting="types")
     profile, update_id = load_configured_update(path, InputConfig(jsap=section.jsap, id=section.id or name), config)
     entry = profile.updates[update_id]
-    _check_caller(path, caller, entry.sparql)
-    if caller:
-        entry = replace(entry, forced_bindings={**entry.forced_bindings, caller: ForcedBinding("uri")})
-    return ConfiguredUpdate(replace(profile, updates={update_id: entry}), update_id)
+    bindings = {**entry.forced_bindings, **_create_caller_bindings(path, section, entry.sparql)}
+    return ConfiguredUpdate(replace(profile, updates={update_id: replace(entry, forced_bindings=bindings)}), update_id)
 
 
-def _check_caller(path: str, caller: str, sparql: str) -> None:
+def _create_caller_bindings(path: str, section: NamedUpdateConfig, sparql: str) -> dict[str, ForcedBinding]:
+    """Return the forced bindings for the caller's IRI and name, as far as the section names variables for them."""
     variables = scan_variables(sparql).variable_names()
-    if caller and caller not in variables:
-        hint = format_similar_or_all_names_hint(caller, variables)
-        raise InvalidSetting(f"{path}.caller", f"the update has no variable {caller!r}{hint}")
+    bindings: dict[str, ForcedBinding] = {}
+    for setting, text, binding in (
+        ("caller", section.caller, ForcedBinding("uri")),
+        ("caller_name", section.caller_name, ForcedBinding("literal", datatype=f"<{XSD}string>")),
+    ):
+        if not (variable := text.removeprefix("?")):
+            continue
+        if variable not in variables:
+            hint = format_similar_or_all_names_hint(variable, variables)
+            raise InvalidSetting(f"{path}.{setting}", f"the update has no variable {variable!r}{hint}")
+        if variable in bindings:
+            raise InvalidSetting(
+                f"{path}.{setting}", f"?{variable} already gets the caller's IRI; use another variable"
+            )
+        bindings[variable] = binding
+    return bindings

@@ -9,9 +9,8 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import Forbidden, NotFound
 from triplewire.broker.model import Update
 from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.callers import CallerIris
 from triplewire.broker.wire.named_updates import UNKNOWN_UPDATE_CODE
-
-from .callers import CallerIris
 
 if TYPE_CHECKING:
     from .definition import NamedUpdate

@@ -15,6 +15,7 @@ from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import GRANTABLE_SCOPES, Scope
 from triplewire.broker.security.clients import RegisteredClient
 from triplewire.broker.security.permissions import Permissions
+from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.wire.address_proof import ADDRESS_URL_PATH
 from triplewire.gates.http.router import require_token_scope
 
@@ -210,7 +211,10 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig, base_ur
 
 
 def create_sharing_routes(
-    server: AuthorizationServer, permissions: Permissions, list_session_keys: Callable[[], Sequence[bytes]]
+    server: AuthorizationServer,
+    permissions: Permissions,
+    authority: TokenAuthority,
+    list_session_keys: Callable[[], Sequence[bytes]],
 ) -> APIRouter:
     """Create the routes for invitations and sessions. They check their callers themselves, so their paths are open.
 
@@ -222,7 +226,7 @@ def create_sharing_routes(
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "DELETE", invitations.revoke_invitation)
-    sessions = SessionEndpoints(server, permissions, list_session_keys)
+    sessions = SessionEndpoints(server, permissions, authority, list_session_keys)
     login_form = _describe_form("client_id", "client_secret", "invitation")
     _add_route(router, f"{SESSION_URL_PATH}/start", "POST", sessions.start_session, login_form)
     _add_route(router, f"{SESSION_URL_PATH}/renew", "POST", sessions.renew_session, _describe_form())

@@ -22,6 +22,7 @@ from triplewire.broker.rights import list_token_scopes
 from triplewire.broker.security.invitations import Invitation, read_invited_name
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.sessions import SESSION_IDLE_S, Session, verify_session
+from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.telemetry import metrics
 from triplewire.gates.http.parameters import UrlParameters
 
@@ -42,13 +43,18 @@ class SessionEndpoints:
     """
 
     def __init__(
-        self, server: AuthorizationServer, permissions: Permissions, list_session_keys: Callable[[], Sequence[bytes]]
+        self,
+        server: AuthorizationServer,
+        permissions: Permissions,
+        authority: TokenAuthority,
+        list_session_keys: Callable[[], Sequence[bytes]],
     ) -> None:
         self._list_session_keys = list_session_keys
         self._server = server
         self._components = server.components
         self._clients = server.components.client_database
         self._permissions = permissions
+        self._authority = authority
 
     async def start_session(self, request: Request) -> Response:
         """Start a session with `client_id` and `client_secret`, or with the code of an `invitation`. Return a token."""
@@ -170,6 +176,8 @@ class SessionEndpoints:
             client_id, token_scopes, policy.token_lifetime_s(client_id), role, generation=generation
         )
         metrics.TOKENS_ISSUED.inc()
+        if rights.has_own_graph:  # the token determines that graph's name
+            rights = self._authority.compute_access(self._components.token_issuer.verify(token.token)).rights
         return build_json_response(
             {
                 "access_token": token.token,

@@ -1,4 +1,4 @@
-"""The endpoint that tells a client its own name and rights.
+"""The endpoint that tells a client its own name, IRI and rights.
 
 A page cannot read them from a token that a login proxy adds, or from a host application's `Grant`.
 """
@@ -9,6 +9,7 @@ import json
 
 from triplewire.broker.errors import MethodNotAllowed
 from triplewire.broker.rights import GRANTED_USER_PREFIX, Access
+from triplewire.broker.security.callers import CallerIris
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
@@ -19,11 +20,12 @@ METHODS = ("GET", "HEAD", "OPTIONS")
 class WhoamiGate:
     """The HTTP handler of /whoami. `provider` is the issuer URL of the identity provider, or empty."""
 
-    def __init__(self, provider: str) -> None:
+    def __init__(self, provider: str, callers: CallerIris) -> None:
         self._provider = provider
+        self._callers = callers
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Respond with the client's name, who has authenticated it, its token's groups, and what it may do.
+        """Respond with the client's name and IRI, who has authenticated it, its token's groups, and what it may do.
 
         Raises:
             MethodNotAllowed: The method is neither GET nor HEAD.
@@ -35,6 +37,7 @@ class WhoamiGate:
         description = {
             "name": name,
             "authenticated_by": authenticated_by,
+            "caller": self._callers.find(access),
             "groups": access.groups,
             "scopes": sorted(scope.value for scope in access.scopes),
             "writable_graphs": _sort_names(access.rights.writable_graphs),

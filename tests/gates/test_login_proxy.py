@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import ANY
+
 import httpx
 import pytest
 from support.identity_provider import RunningProvider
@@ -62,6 +64,7 @@ def test_whoami_describes_the_client_and_who_authenticated_it(secured, proxied):
     assert response.json() == {
         "name": "app",
         "authenticated_by": "provider",
+        "caller": ANY,
         "groups": ["editors"],
         "scopes": ["query", "subscribe", "update"],
         "writable_graphs": ["", "urn:g"],

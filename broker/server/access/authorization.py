@@ -14,6 +14,7 @@ from fastapi import APIRouter
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.security.callers import CallerIris
 from triplewire.broker.security.clients import ClientRegistry, OAuthClientDatabase
 from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
 from triplewire.broker.security.keys import SigningKeys, SigningKeyStore
@@ -105,7 +106,9 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
     )
     provider = IdentityProvider(security) if security.provider else None
-    authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.token_cache_size)
+    authority = TokenAuthority(
+        tokens, permissions, clients, provider, callers=CallerIris(config), max_cached_tokens=security.token_cache_size
+    )
     access_control = AccessControl(
         authority,
         reload_permissions=authority.reload_permissions,
@@ -152,7 +155,9 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     if security.old_sessions:
         log.warning("security.old_sessions lets anyone with a copy of clients.db log in: remove it after the upgrade")
         public_session_keys.append(OLD_SESSION_KEY)
-    sharing_routes = create_sharing_routes(server, permissions, lambda: [*list_session_keys(), *public_session_keys])
+    sharing_routes = create_sharing_routes(
+        server, permissions, authority, lambda: [*list_session_keys(), *public_session_keys]
+    )
     address_routes = create_address_routes(create_address_endpoints(config, list_session_keys))
     sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
     access_control = replace(

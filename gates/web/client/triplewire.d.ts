@@ -68,6 +68,17 @@ export interface Receipt {
   notifications: number | null;
 }
 
+/** The user as whom the broker knows a client. */
+export interface Identity {
+  /** The name of the login, or null without a login. */
+  name: string | null;
+  /** The IRI that named updates get as their `caller`, and the name of the user's own graph. Null if there is none. */
+  caller: string | null;
+  /** The groups in an identity provider's token. */
+  groups: string[];
+  scopes: string[];
+}
+
 /** An OAuth token response. The client caches its token, and replaces it before it expires. */
 export interface TokenResponse {
   access_token: string;
@@ -284,6 +295,8 @@ export class Triplewire<Format extends keyof RowFormats = "values"> {
     values?: Record<string, SingleValue>,
     options?: Omit<UpdateOptions, "parameters">,
   ): Promise<Receipt>;
+  /** Return the name and the IRI under which the broker knows the current user. */
+  whoami(): Promise<Identity>;
   /** Return the histories that the broker records and the client may read. */
   histories(): Promise<History[]>;
   /** Return points of a history, with `key`, `time` and `value`, or with aggregates in place of `value`. */

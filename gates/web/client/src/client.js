@@ -93,6 +93,12 @@ export class Triplewire {
     };
   }
 
+  async whoami() {
+    const response = await this.#request("/whoami", { Accept: "application/json" });
+    const { name, caller = null, groups, scopes } = await response.json();
+    return { name, caller, groups, scopes };
+  }
+
   histories() {
     return fetchHistories(this.#request);
   }

@@ -10,8 +10,8 @@ from pyoxigraph import NamedNode
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, UNRESTRICTED_ACCESS, Access, qualify_client_id
+from triplewire.broker.security.callers import CallerIris
 from triplewire.gates.http.admission import Grant
-from triplewire.gates.named_updates.callers import CallerIris
 
 BROKER, PROVIDER, FOLLOWER = "https://broker.example", "https://id.example", "https://follower.example"
 

@@ -1,4 +1,4 @@
-"""The IRIs that identify the callers of named updates. The IRIs are stored in the data, so they must never change.
+"""The IRIs that identify callers, and name their own graphs. They are stored in the data, so they must never change.
 
 | caller | IRI, after `urn:triplewire:user:` |
 |---|---|
@@ -20,10 +20,18 @@ from urllib.parse import quote
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.rights import GRANTED_USER_PREFIX, OWNER_CLIENT_ID, Access, Scope, qualify_client_id
-from triplewire.broker.security.provider_kind import ProviderKind, find_provider_kind
+from triplewire.broker.rights import (
+    CALLER_NAMESPACE,
+    GRANTED_USER_PREFIX,
+    OWNER_CLIENT_ID,
+    Access,
+    Scope,
+    qualify_client_id,
+)
 
-_NAMESPACE = "urn:triplewire:user:"
+from .provider_kind import ProviderKind, find_provider_kind
+
+_ANONYMOUS_NAME = "anonymous"
 _MAX_CACHED_CALLERS = 4096
 
 
@@ -44,14 +52,19 @@ class CallerIris:
         """Return the IRI of a caller. Raise `Forbidden` if the broker cannot tell that caller from others."""
         if access.client_id and not access.is_anonymous:
             return self._build_iri_cached(access.client_id, access.issuer, access.subject, access.is_invited)
-        may_write_all_graphs = Scope.UPDATE in access.scopes and access.rights.writable_graphs is None
-        if access.is_anonymous or not may_write_all_graphs:
-            raise _build_unknown_caller_error("it needs a login")
-        return f"{_NAMESPACE}anonymous"
+        _require_open_broker(access)
+        return CALLER_NAMESPACE + _ANONYMOUS_NAME
+
+    def find(self, access: Access) -> str | None:
+        """Return the IRI of a caller, or None if the broker cannot tell that caller from others."""
+        try:
+            return self.identify(access)
+        except Forbidden:
+            return None
 
     def _build_iri(self, client_id: str, issuer: str, subject: str, is_invited: bool) -> str:
         if not issuer and client_id.startswith(GRANTED_USER_PREFIX):
-            return _format_iri("application", client_id.removeprefix(GRANTED_USER_PREFIX))
+            return format_granted_user_iri(client_id.removeprefix(GRANTED_USER_PREFIX))
         is_from_provider = bool(issuer) and issuer == self._provider
         if is_from_provider and not self._is_provider_a_broker:
             # The client's name may be that of an application, which all its users share (RFC 9068, 2.2).
@@ -71,10 +84,32 @@ class CallerIris:
         return _format_iri(kind, name, self._own_issuer)
 
 
+def format_granted_user_iri(user: str) -> str:
+    """Return the IRI of a host application's user."""
+    return _format_iri("application", user)
+
+
+def get_caller_name(access: Access) -> str:
+    """Return the name under which a caller has logged in. Raise `Forbidden` if the caller needs a login."""
+    if not access.client_id or access.is_anonymous:
+        _require_open_broker(access)
+        return _ANONYMOUS_NAME
+    if access.issuer:
+        return access.name
+    return "owner" if access.client_id == OWNER_CLIENT_ID else access.client_id.removeprefix(GRANTED_USER_PREFIX)
+
+
+def _require_open_broker(access: Access) -> None:
+    """Raise `Forbidden` unless a caller without a login may write everything anyway."""
+    may_write_all_graphs = Scope.UPDATE in access.scopes and access.rights.writable_graphs is None
+    if access.is_anonymous or not may_write_all_graphs:
+        raise _build_unknown_caller_error("it needs a login")
+
+
 def _build_unknown_caller_error(remedy: str) -> Forbidden:
     return Forbidden(f"the update records its caller, so {remedy}")
 
 
 def _format_iri(kind: str, name: str, issuer: str = "") -> str:
-    iri = f"{_NAMESPACE}{kind}:{quote(name, safe='', errors='surrogatepass')}"
+    iri = f"{CALLER_NAMESPACE}{kind}:{quote(name, safe='', errors='surrogatepass')}"
     return f"{iri}@{quote(issuer, safe='')}" if issuer else iri

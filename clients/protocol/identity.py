@@ -1,0 +1,43 @@
+"""The client side of `GET /whoami`, as a flow (see `flows.py`)."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from urllib.parse import urljoin
+
+from triplewire.broker.errors import BrokerMisbehaved
+from triplewire.jsap.values import Iri
+
+from .flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """The user as whom a broker knows a client.
+
+    Attributes:
+        name: The name of the login, or None without a login.
+        caller: The IRI that named updates get as their `caller`, and the name of the user's own graph. None if the
+            client has none, or if the broker has version 0.6 or earlier.
+        groups: The groups in an identity provider's token.
+        scopes: The operations that the client may perform.
+    """
+
+    name: str | None
+    caller: Iri | None
+    groups: tuple[str, ...]
+    scopes: tuple[str, ...]
+
+
+def fetch_identity(requests: HttpRequestFlows, query_url: str) -> HttpFlow[Identity]:
+    """Fetch the client's own name and IRI."""
+    call = HttpRequestStep("GET", urljoin(query_url, "whoami"), is_safe_to_retry=True)
+    reply = yield from requests.request_or_raise(call, "application/json")
+    try:
+        members = json.loads(reply.body)
+        name = members["name"]
+        caller = Iri(members["caller"]) if members.get("caller") else None
+        return Identity(name, caller, tuple(members["groups"]), tuple(members["scopes"]))
+    except (ValueError, LookupError, TypeError) as error:
+        raise BrokerMisbehaved(f"the response of {call.url} does not describe a client") from error

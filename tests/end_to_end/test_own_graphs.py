@@ -1,0 +1,125 @@
+"""The users' own graphs, which `"self"` grants, at a broker with authentication."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from support.secured import PERMISSIONS, SecuredBroker
+
+from triplewire.clients import BrokerRefused, ClientSettings, connect
+
+SETTINGS = """
+[sparql.prefixes]
+"" = "urn:x:"
+
+[inference]
+rules = ["rdfs-plus"]
+graphs = ["self"]
+
+[validation]
+shapes = ["shapes.ttl"]
+graphs = ["*", "self"]
+refuse = true
+
+[updates.note]
+update = "INSERT DATA { GRAPH ?me { ?note :text ?text } ?note :by ?name }"
+types = {note = "iri", text = "xsd:string"}
+caller = "me"
+caller_name = "name"
+"""
+SHAPES = """
+@prefix sh: <http://www.w3.org/ns/shacl#> .
+[] sh:targetSubjectsOf <urn:x:room> ; sh:property [ sh:path <urn:x:room> ; sh:class <urn:x:Room> ] .
+"""
+USERS = """
+[groups.staff]
+scopes = ["query", "subscribe", "update"]
+read = ["default", "self"]
+write = ["default", "self"]
+run = ["note"]
+[groups.editor]
+read = ["self"]
+write = ["self"]
+[groups.viewer]
+read = ["self"]
+write = ["self"]
+[clients.ann]
+groups = ["staff"]
+[clients.bob]
+groups = ["staff"]
+[clients.cy]
+scopes = ["update"]
+append = ["self"]
+[anonymous]
+run = ["note"]
+"""
+ANN, BOB, CY = (f"urn:triplewire:user:client:{name}" for name in ("ann", "bob", "cy"))
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("own")
+    (folder / "shapes.ttl").write_text(SHAPES)
+    (folder / "broker.toml").write_text(SETTINGS)
+    with SecuredBroker(folder, permissions=PERMISSIONS + USERS, config=folder / "broker.toml") as started:
+        yield started
+
+
+def select(broker, headers, query):
+    response = broker.http.post("/query", data={"query": query}, headers=headers | {"Accept": "text/csv"})
+    return sorted(response.raise_for_status().text.splitlines()[1:])
+
+
+def test_each_user_reads_only_their_own_notes(broker):
+    for name in ("ann", "bob"):
+        with connect(
+            broker.running.https,
+            authorization=partial(broker.token, name),
+            settings=ClientSettings(ca_file=str(broker.authority.ca)),
+        ) as app:
+            identity = app.whoami()
+            assert (identity.name, identity.caller) == (name, f"urn:triplewire:user:client:{name}")
+            assert app.run("note", note=f"urn:x:{name}", text=f"of {name}").added == 2
+            with pytest.raises(BrokerRefused):
+                app.run("note", {"name": "eve"}, note="urn:x:forged", text="")
+    query = "SELECT ?name ?text { ?note :by ?name OPTIONAL { GRAPH ?g { ?note :text ?text } } }"
+    assert select(broker, broker.headers("ann"), query) == ["ann,of ann", "bob,"]
+    assert select(broker, broker.headers("bob"), query) == ["ann,", "bob,of bob"]
+
+
+def test_anonymous_caller_has_neither_an_iri_nor_a_name(broker):
+    assert broker.http.get("/whoami").json()["caller"] is None
+    assert broker.http.post("/updates/note", json={"note": "urn:x:n", "text": ""}).status_code in {401, 403}
+
+
+def test_user_changes_only_their_own_graph(broker):
+    def send(name, operation, graph):
+        return broker.update(f"{operation} DATA {{ GRAPH <{graph}> {{ :a :b 1 }} }}", broker.headers(name)).status_code
+
+    assert [send("ann", operation, ANN) for operation in ("INSERT", "DELETE")] == [200, 200]
+    assert [send("cy", operation, CY) for operation in ("INSERT", "DELETE")] == [200, 403]
+    assert [send(name, "INSERT", BOB) for name in ("ann", "cy")] == [403, 403]
+    assert broker.http.get("/whoami", headers=broker.headers("ann")).json()["writable_graphs"] == ["", ANN]
+
+
+def test_invited_people_have_their_own_graphs_within_their_roles(broker):
+    for name, role, status in (("eve", "editor", 200), ("vi", "viewer", 403)):
+        headers = broker.invited_headers(name, role)
+        graph = f"urn:triplewire:user:person:{name}"
+        assert broker.update(f"INSERT DATA {{ GRAPH <{graph}> {{ :a :b 1 }} }}", headers).status_code == status
+        assert select(broker, headers, "SELECT ?g { GRAPH ?g { :a :b 1 } }") == ([graph] if status == 200 else [])
+        writable_graphs = broker.http.post("/oauth/session/renew", data={"_": ""}).json()["writable_graphs"]
+        assert writable_graphs == broker.http.get("/whoami", headers=headers).json()["writable_graphs"]
+
+
+def test_own_graph_gets_inference_and_validation(broker):
+    ann, bob = broker.headers("ann"), broker.headers("bob")
+    broker.update("INSERT DATA { :Secret rdfs:subClassOf :Note }").raise_for_status()
+    broker.update(f"INSERT DATA {{ GRAPH <{ANN}> {{ :plan a :Secret }} }}", ann).raise_for_status()
+    query = "SELECT ?g { { GRAPH ?g { :plan a :Note } } UNION { :plan a :Note } }"
+    assert select(broker, ann, query) == [f"urn:triplewire:inferred:{ANN}", ANN]
+    assert select(broker, bob, query) == []
+    reports = "SELECT ?g { GRAPH ?g { ?report a <http://www.w3.org/ns/shacl#ValidationReport> } }"
+    assert select(broker, ann, reports) == ["urn:triplewire:report", f"urn:triplewire:report:{ANN}"]
+    assert broker.update(f"INSERT DATA {{ GRAPH <{ANN}> {{ :plan :room :nowhere }} }}", ann).status_code == 422
