@@ -24,7 +24,14 @@ from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed, UnsupportedOperation
+from triplewire.broker.errors import (
+    Forbidden,
+    GraphNotFound,
+    MalformedRequest,
+    MethodNotAllowed,
+    RequestTooLarge,
+    UnsupportedOperation,
+)
 from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
@@ -267,7 +274,11 @@ class GraphStoreGate:
 
         The hash is empty if the request has no idempotency key.
         """
-        body = await request.read_body()
+        try:
+            body = await request.read_body()
+        except RequestTooLarge as error:
+            advice = "`triplewire load` sends a large document in parts of the size --batch-bytes"
+            raise RequestTooLarge(f"{error.description}; {advice}") from error
         content_type = request.header("content-type")
         nesting = request.limits.nesting
         has_key = read_idempotency_key(request) is not None
