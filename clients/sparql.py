@@ -167,6 +167,10 @@ class SparqlClient(Closing):
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
+    def add_to_dataset(self, trig: bytes) -> None:
+        """Add the graphs of a TriG document in one update, with the Graph Store Protocol. Raises like `query`."""
+        self._driver.run_flow(self._flows.add_to_dataset(self._endpoint_urls.graph_store, trig))
+
     def prefixes(self) -> dict[str, str] | None:
         """Return the namespace of each prefix that needs no declaration, or None if the server does not say.
 
@@ -326,6 +330,10 @@ class AsyncSparqlClient(AsyncClosing):
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
         await self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+
+    async def add_to_dataset(self, trig: bytes) -> None:
+        """Add the graphs of a TriG document in one update, with the Graph Store Protocol."""
+        await self._driver.run_flow(self._flows.add_to_dataset(self._endpoint_urls.graph_store, trig))
 
     async def prefixes(self) -> dict[str, str] | None:
         """Return the prefixes that need no declaration. See `SparqlClient.prefixes`."""

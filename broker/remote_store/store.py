@@ -268,7 +268,8 @@ class EndpointStore:
         _require_unrestricted_rights(write.rights)
         if write.graph is not None:
             parse_absolute_iri(write.graph)  # raises if the name is invalid
-        is_predictable = self._config.endpoint_routing and not write.is_whole_dataset
+        replaces_dataset = write.is_whole_dataset and write.operation is not GraphStoreOperation.MERGE
+        is_predictable = self._config.endpoint_routing and not replaces_dataset
         possible_changes = self._change_predictor.predict_graph_write(write) if is_predictable else None
         return self._run_write(possible_changes, before_write, partial(self._send_graph_write, write))
 

@@ -109,9 +109,14 @@ class ChangePredictor:
     def predict_graph_write(self, write: GraphStoreWrite) -> PossibleDatasetChanges:
         """Return quad patterns and graph names that cover all that a Graph Store PUT, POST or DELETE may change.
 
+        A write to the whole dataset must be a POST.
+
         Raises:
             SyntaxError: The triples of the write can't be parsed.
         """
+        if write.is_whole_dataset:
+            added_quads = pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True)
+            return self._quads_to_possible_changes(list(added_quads))
         graph = DefaultGraph() if write.graph is None else NamedNode(write.graph)
         graphs = frozenset({graph}) if isinstance(graph, NamedNode) else frozenset()
         if write.operation is not GraphStoreOperation.MERGE:

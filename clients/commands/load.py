@@ -13,7 +13,8 @@ from typing import TypeAlias
 import click
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple
 
-from triplewire.broker.errors import ClientError
+from triplewire.broker.derived_graphs import is_derived_graph
+from triplewire.broker.errors import BrokerRefused, ClientError, MalformedRequest
 from triplewire.broker.model import Term
 from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
 from triplewire.broker.values.graph_names import is_absolute_iri
@@ -36,6 +37,7 @@ from .literal_warnings import find_literal_warnings
 from .load_files import READ_ERRORS, FilePreparer, suggest_skipping
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
+_NO_GRAPH_STORE_STATUSES = (404, 405, 415, 501)
 GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
@@ -159,11 +161,12 @@ def _load_into_broker(
     advance: Callable[[int], None],
 ) -> None:
     loaded = 0
+    sender = _BatchSender(client)
     for file, format_ in formats.items():
         try:
             with closing(read_asserted_quads(file, format_, advance)) as quads:
                 for batch in split_into_batches(quads, graph, size):
-                    _send_batch(client, batch)
+                    sender.send(batch)
                     loaded += batch.triple_count
         except (*READ_ERRORS, BlankGraphNameError) as error:
             raise click.ClickException(
@@ -177,13 +180,37 @@ def _load_into_broker(
     warn_of_expired_times(client.expired_time_count)
 
 
-def _send_batch(client: SparqlClient, batch: LoadBatch) -> None:
-    if len(batch.lines_by_graph) == 1:
-        (graph,) = batch.lines_by_graph
-        client.add_to_graph(batch.to_ntriples(graph), graph)
-    else:
-        # Several graphs in one request, because a blank node may be in more than one of them.
-        client.update(batch.to_insert_data())
+class _BatchSender:
+    """A sender of batches, each in one request, because a blank node may be in several of a batch's graphs.
+
+    A broker parses a document much faster than an INSERT DATA, so an update is only the fallback.
+    """
+
+    def __init__(self, client: SparqlClient) -> None:
+        self._client = client
+        self._server_accepts_datasets = True
+
+    def send(self, batch: LoadBatch) -> None:
+        if len(batch.lines_by_graph) == 1:
+            (graph,) = batch.lines_by_graph
+            self._client.add_to_graph(batch.to_ntriples(graph), graph)
+        elif not self._try_send_as_dataset(batch):
+            self._client.update(batch.to_insert_data())
+
+    def _try_send_as_dataset(self, batch: LoadBatch) -> bool:
+        """Send a batch as TriG, or return False if nothing was written and the batch must be sent as an update."""
+        # A broker would take the document for a dump, and silently leave out the graph that it refuses in an update.
+        has_derived_graph = any(is_derived_graph(NamedNode(graph)) for graph in batch.lines_by_graph if graph)
+        if has_derived_graph or not self._server_accepts_datasets:
+            return False
+        try:
+            self._client.add_to_dataset(batch.to_trig())
+        except BrokerRefused as error:
+            # Other servers may have no Graph Store at that URL, and the first brokers expect only one graph there.
+            if error.status not in _NO_GRAPH_STORE_STATUSES and error.code != MalformedRequest.code:
+                raise
+            self._server_accepts_datasets = False
+        return self._server_accepts_datasets
 
 
 def load_into_directory(
@@ -252,13 +279,21 @@ class LoadBatch:
         """Return the lines of one graph as an N-Triples document."""
         return "\n".join([*self.lines_by_graph[graph], ""]).encode()
 
+    def to_trig(self) -> bytes:
+        """Return the whole batch as a TriG document."""
+        return self._join_graphs().encode()
+
     def to_insert_data(self) -> str:
         """Return the whole batch as an INSERT DATA update."""
+        return f"INSERT DATA {{\n{self._join_graphs()}\n}}"
+
+    def _join_graphs(self) -> str:
+        """Return the lines in the syntax that TriG and INSERT DATA have in common."""
         parts = []
         for graph, lines in self.lines_by_graph.items():
             triples = "\n".join(lines)
             parts.append(triples if graph is None else f"GRAPH {NamedNode(graph)} {{\n{triples}\n}}")
-        return "INSERT DATA {\n" + "\n".join(parts) + "\n}"
+        return "\n".join(parts)
 
 
 def split_into_batches(
@@ -278,8 +313,7 @@ def split_into_batches(
     for quad in quads:
         graph = _target_graph(quad, into)
         line = f"{quad.triple} ."
-        nodes = tuple(_find_blank_nodes(quad.subject, quad.object))
-        if nodes:
+        if "_:" in line and (nodes := tuple(_find_blank_nodes(quad.subject, quad.object))):
             components.add(nodes, graph, line)
             continue
         batch.add(graph, line)

@@ -24,7 +24,7 @@ from pyoxigraph import RdfFormat, Triple, parse
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, bare_media_type
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, TRIG, bare_media_type
 from triplewire.broker.wire.named_updates import encode_operation
 from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
@@ -219,6 +219,10 @@ class SparqlRequestFlows(HttpRequestFlows):
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
         yield from self._write(call)
+
+    def add_to_dataset(self, url: str, trig: bytes) -> HttpFlow[None]:
+        """Add the graphs of a TriG document to the dataset, by a POST to the Graph Store itself."""
+        yield from self._write(HttpRequestStep("POST", url, (), {"content-type": TRIG.media_type}, trig))
 
     def _write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
         reply = yield from self.request_or_raise(call, "application/json")

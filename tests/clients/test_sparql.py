@@ -193,9 +193,10 @@ def start_hanging_up_twice(server):
 async def test_async_client_can_update_upload_select_ask_construct_and_download(async_client, fake):
     await async_client.update(INSERT)
     await async_client.add_to_graph(b"<a:s> <a:p> 'o' .", "http://g/1")
+    await async_client.add_to_dataset(b"GRAPH <http://g/2> { <a:s> <a:p> 'o' }")
 
     assert await async_client.select(SELECT) == [{"n": Literal(1)}, {"n": Literal(2)}]
-    assert await async_client.ask("ASK { GRAPH <http://g/1> { <a:s> <a:p> 'o' } }")
+    assert await async_client.ask("ASK { GRAPH <http://g/1> { <a:s> <a:p> 'o' } GRAPH <http://g/2> { ?s ?p ?o } }")
     assert await async_client.construct("CONSTRUCT WHERE { <a:b> <a:c> 1 }")
     async with async_client.download(SELECT, "text/tab-separated-values") as chunks:
         assert b"".join([chunk async for chunk in chunks]) == b"?n\n1\n2\n"

@@ -130,6 +130,13 @@ def test_graph_merge_is_predicted_to_change_its_triples_and_replace_or_drop_the_
     ).quad_patterns == {QuadPattern(None, None, None, None)}
 
 
+def test_dataset_merge_is_predicted_like_insert_data():
+    quads = "<urn:a> <urn:p> <urn:b> .\n<urn:a> <urn:p> <urn:c> <urn:g> ."
+    write = GraphStoreWrite(GraphStoreOperation.MERGE, None, quads, is_whole_dataset=True)
+    update = "INSERT DATA { <urn:a> <urn:p> <urn:b> GRAPH <urn:g> { <urn:a> <urn:p> <urn:c> } }"
+    assert make_predictor().predict_graph_write(write) == make_predictor().predict_update(update).possible_changes
+
+
 # --- predictions from the solutions ---
 
 
