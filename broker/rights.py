@@ -222,7 +222,7 @@ def strip_issuer(client_id: str) -> str:
 class Access:
     """The permissions that a token grants to `client_id` until the Unix time `expires_at`.
 
-    `client_id` is unique among all issuers, and owns the client's quotas, idempotency keys and subscriptions.
+    `client_id` is unique among all issuers, and owns the client's quotas and subscriptions.
     `issuer` and `token_id` are the token's claims of those names (RFC 7519, 4.1).
     """
 
@@ -244,6 +244,11 @@ class Access:
     @property
     def author(self) -> str:
         """The name under which the journal records the client's updates."""
+        return self.client_id
+
+    @property
+    def key_owner(self) -> str:
+        """The owner of the client's idempotency keys (`broker/key_owners.py`)."""
         return self.client_id
 
     @property

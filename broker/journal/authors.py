@@ -15,6 +15,7 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
+from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.rights import strip_issuer
 
 from .receipts import decode_receipt_from_record, read_author_of_receipt
@@ -60,4 +61,5 @@ def read_author(record: JournalRecord) -> Author:
     receipt = decode_receipt_from_record(record.receipt_and_client, record.sequence_number, record.time_ms)
     if receipt is None:
         return Author.parse(unquote(record.client))
-    return Author.parse(read_author_of_receipt(record.idempotency_receipt) or receipt.sender_client_id)
+    client_id, _ = split_key_owner(receipt.sender_client_id)
+    return Author.parse(read_author_of_receipt(record.idempotency_receipt) or client_id)

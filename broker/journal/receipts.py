@@ -9,6 +9,8 @@ earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and 
 
 The last stored field of a receipt is the graph that a Graph Store write created, or an update's counts of quads as
 `ADDED-REMOVED`. Earlier versions ignore that field for an update, so they can share a journal with this one.
+If the key's owner has a user tag (`broker/key_owners.py`), the tag follows in that field after a space, and the
+sender is only the client ID.
 
 In a record, the flag for a created graph is `0;AUTHOR` if the author is not the key's owner, as for an input. Earlier
 versions only compare that field with `1`.
@@ -22,6 +24,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote
 
+from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import IdempotencyReceipt, QuadCounts
 from triplewire.broker.runtime.files import write_atomically
 
@@ -38,14 +41,14 @@ def encode_receipt_for_record(receipt: IdempotencyReceipt, author: str = "") -> 
 
     The sequence number and the time are left out, because the record has them.
     """
-    sender, key = receipt.sender_client_id, receipt.key
+    client_id, last_field = _encode_sender_and_last_field(receipt)
+    sender, key = client_id, receipt.key
     if not NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):  # a colon marks a numbered key
         sender, key = quote(sender, safe=""), quote(key, safe="")
     created = f"{receipt.was_graph_created:d}"
-    if author and author != receipt.sender_client_id and not receipt.was_graph_created:
+    if author and author != client_id and not receipt.was_graph_created:
         created += f";{quote(author, safe='')}"
-    last_field = quote(_encode_last_field(receipt), safe="")
-    details = f"{receipt.request_digest},{receipt.has_changed_dataset:d},{created},{last_field}"
+    details = f"{receipt.request_digest},{receipt.has_changed_dataset:d},{created},{quote(last_field, safe='')}"
     return (
         f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}" if sender else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
     )
@@ -79,13 +82,19 @@ def read_author_of_receipt(details: str) -> str:
     return unquote(details.split(",", 3)[2].partition(";")[2]) if details else ""
 
 
-def _encode_last_field(receipt: IdempotencyReceipt) -> str:
+def _encode_sender_and_last_field(receipt: IdempotencyReceipt) -> tuple[str, str]:
     counts = receipt.quad_counts
-    return receipt.created_graph_iri if counts is None else f"{counts.added}-{counts.removed}"
+    last_field = receipt.created_graph_iri if counts is None else f"{counts.added}-{counts.removed}"
+    client_id, user_tag = split_key_owner(receipt.sender_client_id)
+    return client_id, f"{last_field} {user_tag}" if user_tag else last_field
 
 
 def _decode_last_field(receipt: IdempotencyReceipt) -> IdempotencyReceipt:
-    counts = _QUAD_COUNTS_REGEX.fullmatch(receipt.created_graph_iri)
+    last_field, _, user_tag = receipt.created_graph_iri.partition(" ")
+    if user_tag:
+        owner = format_key_owner(receipt.sender_client_id, user_tag)
+        receipt = receipt._replace(sender_client_id=owner, created_graph_iri=last_field)
+    counts = _QUAD_COUNTS_REGEX.fullmatch(last_field)
     if counts is None:
         return receipt
     return receipt._replace(created_graph_iri="", quad_counts=QuadCounts(int(counts[1]), int(counts[2])))
@@ -103,8 +112,10 @@ def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[Idempotency
 def encode_receipts(receipts: Sequence[IdempotencyReceipt]) -> Iterator[bytes]:
     """Encode the idempotency keys and outcomes of requests as lines of JSON, without line ends."""
     for start in range(0, len(receipts), _RECEIPTS_PER_JSON_LINE):
-        part = receipts[start : start + _RECEIPTS_PER_JSON_LINE]
-        rows = [(*receipt[:-2], _encode_last_field(receipt)) for receipt in part]
+        rows = []
+        for receipt in receipts[start : start + _RECEIPTS_PER_JSON_LINE]:
+            client_id, last_field = _encode_sender_and_last_field(receipt)
+            rows.append((client_id, *receipt[1:-2], last_field))
         yield json.dumps(rows, separators=(",", ":")).encode()
 
 

@@ -11,6 +11,7 @@ import uuid
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
+from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.post_gate import send_outcome
@@ -61,7 +62,8 @@ class PostRouter:
         line, _, body = (await request.read_body()).partition(b"\n")
         try:
             head = json.loads(line)
-            post = Post(str(head["input"]), body, decode_rights(head), str(head["sender"]), str(head["key"]))
+            sender = format_key_owner(str(head["sender"]), str(head.get("user_tag", "")))
+            post = Post(str(head["input"]), body, decode_rights(head), sender, str(head["key"]))
             deliver = self._connectors.apply_post if head["for_writer"] else self.deliver
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             raise MalformedRequest(f"the body is not a forwarded post: {error!r:.200}") from error
@@ -75,7 +77,14 @@ class PostRouter:
 
 
 async def _forward(forwarder: UpdateForwarder, post: Post, *, is_for_writer: bool) -> PostOutcome:
-    head = {"input": post.input_name, "sender": post.sender, "key": post.idempotency_key, "for_writer": is_for_writer}
+    client_id, user_tag = split_key_owner(post.sender)
+    head = {
+        "input": post.input_name,
+        "sender": client_id,
+        "user_tag": user_tag,
+        "key": post.idempotency_key,
+        "for_writer": is_for_writer,
+    }
     line = json.dumps(head | encode_rights(post.rights))
     response_body = await forwarder.post_to_journal_route(SUBPATH, b"%b\n%b" % (line.encode(), post.body))
     try:

@@ -62,15 +62,19 @@ class CallerIris:
         except Forbidden:
             return None
 
+    def is_identity_provider(self, issuer: str) -> bool:
+        """Return whether only the claim `sub` tells apart the users of an issuer. A broker's clients have names."""
+        return bool(issuer) and issuer == self._provider and not self._is_provider_a_broker
+
     def _build_iri(self, client_id: str, issuer: str, subject: str, is_invited: bool) -> str:
         if not issuer and client_id.startswith(GRANTED_USER_PREFIX):
             return format_granted_user_iri(client_id.removeprefix(GRANTED_USER_PREFIX))
-        is_from_provider = bool(issuer) and issuer == self._provider
-        if is_from_provider and not self._is_provider_a_broker:
+        if self.is_identity_provider(issuer):
             # The client's name may be that of an application, which all its users share (RFC 9068, 2.2).
             if not subject:
                 raise _build_unknown_caller_error("the token needs the claim sub")
             return _format_iri("provider", subject, issuer)
+        is_from_provider = bool(issuer) and issuer == self._provider
         name = client_id
         if self._provider_kind.qualifies_client_id(is_provider_token=is_from_provider):
             name = client_id.removesuffix(qualify_client_id("", issuer))

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
+from triplewire.broker.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, Access, Scope, hash_token, qualify_client_id
 
 from .anonymous import BEARER_CHALLENGE, AnonymousAccess, format_anonymous_client_id
@@ -45,6 +46,12 @@ class TokenAccess(Access):
 
     claims: TokenClaims | None = None
     is_from_provider: bool = False
+    user_tag: str = ""
+
+    @property
+    def key_owner(self) -> str:
+        """The owner of the idempotency keys, which differs for each user of an identity provider."""
+        return format_key_owner(self.client_id, self.user_tag)
 
     def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the client lacks `scope`. For a provider's token, the error names the cause."""
@@ -255,6 +262,9 @@ class TokenAuthority:
             is_provider_token=is_from_provider
         ):
             client_id = qualify_client_id(client_id, claims.issuer)
+        user_tag = ""
+        if claims.subject and self._callers is not None and self._callers.is_identity_provider(claims.issuer):
+            user_tag = compute_user_tag(claims.subject)
         access = TokenAccess(
             client_id,
             scopes,
@@ -267,6 +277,7 @@ class TokenAuthority:
             subject=claims.subject,
             claims=claims,
             is_from_provider=is_from_provider,
+            user_tag=user_tag,
         )
         if not rights.has_own_graph:
             return access

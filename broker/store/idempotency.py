@@ -35,6 +35,7 @@ from triplewire.broker.journal.receipts import (
 )
 from triplewire.broker.journal.record import read_receipt_and_client
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
+from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import (
     GraphStoreWrite,
     IdempotencyReceipt,
@@ -97,11 +98,14 @@ class IdempotencyTracker:
 
     def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:
         """Return the receipt of the same request from version 0.3.0, which stored a sender without its issuer."""
-        name = strip_issuer(request.sender_client_id)
-        if name == request.sender_client_id:
+        client_id, user_tag = split_key_owner(request.sender_client_id)
+        name = strip_issuer(client_id)
+        if name == client_id:
             return None
         try:
-            receipt = self._receipts.find(name, request.idempotency_key, request.request_digest)
+            receipt = self._receipts.find(
+                format_key_owner(name, user_tag), request.idempotency_key, request.request_digest
+            )
         except (IdempotencyKeyReused, IdempotencyKeyOutOfOrder):  # the key of another issuer's client
             return None
         if receipt is None or receipt.journal_sequence_number >= self._first_own_sequence_number:

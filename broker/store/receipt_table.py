@@ -6,6 +6,10 @@ There are two kinds of keys:
 - A numbered key, `NAME:NUMBER`, comes from a sender that counts up. A name needs only its latest receipts, because no
   request with a lower number may be applied any more. So a fast sender takes constant space, and its receipts never
   expire. The most recent senders keep enough receipts for the retry of a whole bundle.
+
+The users of an identity provider are separate senders (`broker/key_owners.py`), but version 0.6 names only their
+client. A receipt that it has stored, and a request that it has forwarded, can therefore be from any user of that
+client. Either counts as the same request if the key and the fingerprint agree, so that no retry is applied twice.
 """
 
 from __future__ import annotations
@@ -13,13 +17,15 @@ from __future__ import annotations
 import hashlib
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import chain
 from typing import Generic, NamedTuple, TypeVar
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReused
 from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
+from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
@@ -41,6 +47,10 @@ class PerSenderFairCache(Generic[_Value]):
         # Finds the largest sender in constant time. The inner dictionaries are ordered sets.
         self._senders_by_entry_count: dict[int, OrderedDict[str, None]] = {}
         self._largest_sender_entry_count = 0
+
+    def has_sender(self, sender: str) -> bool:
+        """Return whether a sender has any entry."""
+        return sender in self._entries_by_sender
 
     def get(self, sender: str, key: str) -> _Value | None:
         """Return the value of a sender's key, or None."""
@@ -123,6 +133,7 @@ class IdempotencyReceiptTable:
             MAX_NUMBERED_KEY_PREFIXES
         )
         self._busy_key_prefixes: OrderedDict[tuple[str, str], None] = OrderedDict()  # each with its sender
+        self._users_by_client: dict[str, set[str]] = {}  # the senders that have a user tag
         self._next_purge_at_ms = 0
 
     def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
@@ -135,6 +146,27 @@ class IdempotencyReceiptTable:
             IdempotencyKeyReused: The sender used the key for a different request.
             IdempotencyKeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
         """
+        client_id, user_tag = split_key_owner(sender)
+        if not user_tag:
+            users = self._users_by_client.get(client_id)
+            receipt = self._find_retry(users, key, fingerprint) if users else None
+            return receipt or self._find_of_sender(sender, key, fingerprint)
+        receipt = self._find_retry([client_id], key, fingerprint) or self._find_of_sender(sender, key, fingerprint)
+        if receipt is None:
+            with suppress(IdempotencyKeyReused):  # another user's request
+                # This refuses a number that is too low for its receipt to be left.
+                return self._find_of_sender(client_id, key, fingerprint)
+        return receipt
+
+    def _find_retry(self, senders: Iterable[str], key: str, fingerprint: str) -> IdempotencyReceipt | None:
+        """Return the receipt of the same request from any of `senders`, whose other requests do not matter."""
+        for sender in senders:
+            with suppress(IdempotencyKeyReused, IdempotencyKeyOutOfOrder):
+                if receipt := self._find_of_sender(sender, key, fingerprint):
+                    return receipt
+        return None
+
+    def _find_of_sender(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
         if numbered := _parse_numbered_key(key):
             try:
                 receipt = self._find_by_numbered_key(sender, numbered.name, numbered.number)
@@ -155,6 +187,12 @@ class IdempotencyReceiptTable:
 
     def add(self, receipt: IdempotencyReceipt) -> None:
         """Store the outcome of an applied request under its sender and idempotency key."""
+        if receipt.applied_at_ms >= self._next_purge_at_ms:
+            self._purge()
+            self._next_purge_at_ms = receipt.applied_at_ms + _EXPIRED_RECEIPT_PURGE_INTERVAL_MS
+        client_id, user_tag = split_key_owner(receipt.sender_client_id)
+        if user_tag:
+            self._users_by_client.setdefault(client_id, set()).add(receipt.sender_client_id)
         if numbered := _parse_numbered_key(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
             receipts[numbered.number] = receipt
@@ -164,9 +202,6 @@ class IdempotencyReceiptTable:
             if len(receipts) > MAX_RECEIPTS_PER_KEY_PREFIX:
                 self._mark_busy(receipt.sender_client_id, numbered.name)
         elif not self._is_expired(receipt):
-            if receipt.applied_at_ms >= self._next_purge_at_ms:
-                self._receipts_by_opaque_key.remove_oldest_while(self._is_expired)
-                self._next_purge_at_ms = receipt.applied_at_ms + _EXPIRED_RECEIPT_PURGE_INTERVAL_MS
             self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
@@ -183,6 +218,17 @@ class IdempotencyReceiptTable:
         """Return the outcomes of all remembered requests, ordered so that passing each to `add` rebuilds the table."""
         numbered = (receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values())
         return [*numbered, *self._receipts_by_opaque_key.values()]
+
+    def _purge(self) -> None:
+        """Forget the expired receipts, and the users who have none left."""
+        self._receipts_by_opaque_key.remove_oldest_while(self._is_expired)
+        for client_id, users in list(self._users_by_client.items()):
+            users.intersection_update(set(filter(self._has_receipts, users)))
+            if not users:
+                del self._users_by_client[client_id]
+
+    def _has_receipts(self, sender: str) -> bool:
+        return self._receipts_by_opaque_key.has_sender(sender) or self._receipts_by_key_prefix.has_sender(sender)
 
     def _mark_busy(self, sender: str, name: str) -> None:
         """Let a name keep its further receipts, if necessary at the cost of the name that was idle the longest."""

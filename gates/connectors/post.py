@@ -19,7 +19,7 @@ _MIN_SECRET_CHARACTERS = 16
 
 
 class Post(NamedTuple):
-    """A posted message with the rights of its sender. `sender` is the client that owns the `idempotency_key`."""
+    """A posted message with the rights of its sender. `sender` is the owner of the `idempotency_key`."""
 
     input_name: str
     body: bytes

@@ -1,7 +1,7 @@
 """The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
 
-A key belongs to the authenticated client that sent it. A *fingerprint* of the request tells a retry from a
-different request under the same key. A broker that forwards a request passes on the client and the fingerprint,
+A key belongs to the user who sent it (`broker/key_owners.py`). A *fingerprint* of the request tells a retry from a
+different request under the same key. A broker that forwards a request passes on the key's owner and the fingerprint,
 because it authenticates as itself and may encode the request differently.
 """
 
@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import GraphStoreWrite, QuadCounts, Update, UpdateResult
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.anonymous import ANONYMOUS_SENDER_ID
@@ -23,6 +24,7 @@ from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 
 KEY_HEADER = "Idempotency-Key"
 FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
+FORWARDED_USER_TAG_HEADER = "Triplewire-Forwarded-User-Tag"
 # In the response to a retry: the numbers of quads that the update added and removed, for a broker that forwards it.
 EARLIER_COUNTS_HEADER = "Triplewire-Earlier-Counts"
 MAX_KEY_CHARS = 255
@@ -43,20 +45,20 @@ _Write = TypeVar("_Write", Update, GraphStoreWrite)
 
 
 class RequestIdempotencyKey(NamedTuple):
-    """The Idempotency-Key of a request. If another broker forwarded it, also the original client and request hash."""
+    """The Idempotency-Key of a request. If another broker forwarded it, also the original owner and request hash."""
 
     text: str
-    original_client_id: str = ""
+    original_owner: str = ""
     original_request_fingerprint: str | None = None
 
     def attach_to_write_request(self, write: _Write, access: Access, fingerprint: str) -> _Write:
-        """Return a copy of an update or graph write that carries this idempotency key and its client's ID.
+        """Return a copy of an update or graph write that carries this idempotency key and its owner.
 
         Raises:
             Forbidden: A client other than an administrator claims to forward the request.
             MalformedRequest: An anonymous caller's key is too short to be its own.
         """
-        sender = access.client_id
+        sender = access.key_owner
         if access.is_anonymous:
             # An address can have several callers, and a caller's retry can come from another address.
             sender = ANONYMOUS_SENDER_ID
@@ -67,7 +69,7 @@ class RequestIdempotencyKey(NamedTuple):
                 )
         if self.original_request_fingerprint is not None:
             access.require_scope(Scope.ADMIN)
-            sender = self.original_client_id
+            sender = self.original_owner
             fingerprint = self.original_request_fingerprint
         return replace(write, idempotency_key=self.text, sender_client_id=sender, request_digest=fingerprint)
 
@@ -98,7 +100,8 @@ def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
     parts = _FORWARDED_KEY_HEADER_PATTERN.fullmatch(forwarded)
     if parts is None:
         raise MalformedRequest(f"{FORWARDED_KEY_HEADER} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
-    return RequestIdempotencyKey(text, unquote(parts[2]), parts[1] or "")
+    owner = format_key_owner(unquote(parts[2]), request.header("triplewire-forwarded-user-tag") or "")
+    return RequestIdempotencyKey(text, owner, parts[1] or "")
 
 
 def parse_idempotency_key(value: str) -> str:
@@ -115,14 +118,18 @@ def parse_idempotency_key(value: str) -> str:
 
 
 def build_forwarding_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
-    """Return the HTTP headers that pass a write's idempotency key, client and request hash on to another broker."""
+    """Return the HTTP headers that pass a write's idempotency key, its owner and its fingerprint to another broker."""
     if not write.idempotency_key:
         return {}
     escaped = write.idempotency_key.replace("\\", "\\\\").replace('"', '\\"')
-    return {
+    client_id, user_tag = split_key_owner(write.sender_client_id)
+    headers = {
         KEY_HEADER: f'"{escaped}"',
-        FORWARDED_KEY_HEADER: f"{write.request_digest};{quote(write.sender_client_id, safe='')}",
+        FORWARDED_KEY_HEADER: f"{write.request_digest};{quote(client_id, safe='')}",
     }
+    if user_tag:
+        headers[FORWARDED_USER_TAG_HEADER] = user_tag
+    return headers
 
 
 def compute_request_fingerprint(parts: Iterable[str | bytes]) -> str:

@@ -34,6 +34,7 @@ from triplewire.broker.errors import (
     StoreError,
     UpdateTimedOut,
 )
+from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.model import ElementOutcome
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.message import InputMessage
@@ -56,7 +57,7 @@ class _PostKeys(NamedTuple):
     """The keys of a post. Both are empty if the post has no idempotency key."""
 
     delivery_key: str = ""  # the hash of the idempotency key
-    retry_key: str = ""  # combines that hash, the sender and the body
+    retry_key: str = ""  # combines such a hash, the sender and the body
 
 
 class PostIntake:
@@ -201,8 +202,11 @@ class PostIntake:
 
 def _derive_keys(post: Post, settings: InputSettings) -> _PostKeys:
     state_name = settings.config.state_name or post.input_name
-    key = compute_request_fingerprint(("post", state_name, post.sender, post.idempotency_key))
-    return _PostKeys(key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,))))
+    delivery_key = compute_request_fingerprint(("post", state_name, post.sender, post.idempotency_key))
+    # The store tells a client's users apart, and needs the same key for a retry of what version 0.6 has applied.
+    client_id, _ = split_key_owner(post.sender)
+    key = compute_request_fingerprint(("post", state_name, client_id, post.idempotency_key))
+    return _PostKeys(delivery_key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,))))
 
 
 def _has_own_key(post: Post) -> bool:

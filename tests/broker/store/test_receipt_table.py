@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.journal.receipts import convert_legacy_key_counters
+from triplewire.broker.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.store.receipt_table import (
     MAX_BUSY_KEY_PREFIXES,
@@ -20,6 +21,34 @@ from triplewire.broker.store.receipt_table import (
     PerSenderFairCache,
 )
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
+
+ANN, BOB = (format_key_owner("app", compute_user_tag(name)) for name in ("ann", "bob"))
+
+
+@pytest.mark.parametrize("key", ["vote", "vote:1"])
+def test_users_of_one_client_do_not_share_keys(key):
+    table = IdempotencyReceiptTable(IdempotencyConfig(), lambda: 0)
+    table.add(IdempotencyReceipt(ANN, key, "f"))
+    table.add(IdempotencyReceipt(ANN, "vote:2", "g"))
+    assert table.find(ANN, key, "f")
+    assert table.find(BOB, key, "f") is table.find(BOB, key, "other") is None
+
+
+@pytest.mark.parametrize("key", ["vote", "vote:1"])
+@pytest.mark.parametrize(("first", "second"), [("app", ANN), (ANN, "app")])
+def test_retry_is_recognized_if_an_older_broker_has_named_only_the_client(key, first, second):
+    table = IdempotencyReceiptTable(IdempotencyConfig(), lambda: 0)
+    table.add(IdempotencyReceipt(first, key, "f"))
+    assert table.find(second, key, "other") is None
+    table.add(IdempotencyReceipt(second, "vote:2", "g", applied_at_ms=100_000))  # the rest of a bundle
+    assert table.find(second, key, "f")
+
+
+def test_number_below_those_that_an_older_broker_has_applied_is_refused():
+    table = IdempotencyReceiptTable(IdempotencyConfig(), lambda: 0)
+    table.add(IdempotencyReceipt("app", "load:50", "f"))
+    with pytest.raises(IdempotencyKeyOutOfOrder):
+        table.find(ANN, "load:3", "g")
 
 
 def test_plain_idempotency_keys_expire_but_keys_of_the_form_name_colon_number_do_not():

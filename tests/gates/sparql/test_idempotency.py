@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from uuid import uuid4
 
 import httpx
 import pytest
 from support.following import rows
 from support.idempotency import REPLAYED, assert_replayed, post, send_keyed_requests
+from support.identity_provider import RunningProvider
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 
@@ -145,6 +147,39 @@ def test_idempotency_keys_are_remembered_after_a_kill_and_in_a_backup(tmp_path):
             assert again.headers["Triplewire-Sequence"] == responses[2].headers["Triplewire-Sequence"]
         finally:
             broker.stop()
+
+
+@pytest.mark.slow
+def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_a_restart(tmp_path):
+    with ExitStack() as stack:
+        provider = RunningProvider.start()
+        stack.callback(provider.stop)
+        tokens = {}
+        for person in ("ann", "bob"):
+            provider.control(claims={"sub": person})
+            tokens[person] = {"Authorization": f"Bearer {provider.token()}"}
+
+        def vote(broker, person):
+            headers = tokens[person] | {"Idempotency-Key": "vote"}
+            response = httpx.post(f"{broker.http}/update", data={"update": build_insert("vote")}, headers=headers)
+            return REPLAYED in response.raise_for_status().headers
+
+        def start(*arguments):
+            broker = RunningBroker.start(*arguments, memory=False)
+            stack.callback(lambda: broker.alive and broker.stop())
+            return broker
+
+        secure = "--secure", "--set", f"security.provider={provider.issuer}"
+        data = "--data", str(tmp_path / "data")
+        leader = start(*data)
+        follower = start(*secure, "--set", f"follow.url={leader.http}")
+        assert [vote(follower, person) for person in ("ann", "bob", "ann", "bob")] == [False, False, True, True]
+        follower.stop()
+        leader.stop()
+        provider.control(claims={"sub": "cy"})
+        tokens["cy"] = {"Authorization": f"Bearer {provider.token()}"}
+        leader = start(*data, *secure)
+        assert [vote(leader, person) for person in ("ann", "bob", "cy", "cy")] == [True, True, False, True]
 
 
 @pytest.mark.slow
