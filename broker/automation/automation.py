@@ -39,6 +39,7 @@ from triplewire.broker.model import (
     UpdateResult,
 )
 from triplewire.broker.rights import Rights, graph_name_for_rights
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
@@ -388,7 +389,8 @@ class Automation:
             report["validation"] = constraints.health()
             problems["validation"] = constraints.describe_problem()
         for kind in (self._stale_kinds or [])[:1]:
-            problems[_DERIVING_COMPONENTS[kind]] = self._recompute_retry.error
+            component = _DERIVING_COMPONENTS[kind]  # the other kinds wait for this one
+            problems[component] = join_problems((self._recompute_retry.error, problems[component]))
         return Status(report, problems)
 
     def describe_triggers(self, rights: Rights) -> list[dict[str, Any]]:

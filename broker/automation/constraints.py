@@ -27,6 +27,7 @@ from triplewire.broker.model import (
     SubscriberId,
     SubscriberLeft,
 )
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.validation.evaluation import Evaluation
@@ -41,7 +42,6 @@ _SUBSCRIBER_PREFIX = "sh:select "  # no trigger has a space in its name
 # After this time, the remaining subscribes and writes yield to the next request.
 _MAX_TURN_S = 0.025
 _MAX_LOCATIONS_IN_HEALTH = 100
-_MAX_DESCRIBED_PROBLEMS = 3
 _subscriber_numbers = count(1)
 
 
@@ -224,7 +224,7 @@ class ConstraintRunner:
 
     def describe_problem(self) -> str:
         """Return why the results of some queries are missing from the reports, or ""."""
-        return self._retry.error or "; ".join(self._list_problems()[:_MAX_DESCRIBED_PROBLEMS])
+        return join_problems((self._retry.error, *self._list_problems()))
 
     def _list_problems(self) -> list[str]:
         results = self._results

@@ -25,6 +25,7 @@ from pyoxigraph import Quad
 from triplewire.broker.engine.clock_hold import ClockHold
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.deadlines import NS_PER_SECOND
 
@@ -181,7 +182,7 @@ class RetentionPolicy:
             "invalid": window.counts.invalid,
             "lag_s": lag_s,
             "failures": self._retry.failure_count + window.scan_retry.failure_count,
-            "trouble": self._retry.error or window.scan_retry.error or (lag_trouble if is_behind else ""),
+            "trouble": join_problems((self._retry.error, window.scan_retry.error, lag_trouble if is_behind else "")),
         }
 
     def _measure_lag_s(self, now_ns: int) -> int:

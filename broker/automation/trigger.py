@@ -26,6 +26,7 @@ from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, RequestError
 from triplewire.broker.model import BindingsDelta, Notification, Row, Term
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
 
@@ -259,7 +260,7 @@ class Trigger:
             "remaining": self._count_remaining(),
             "failures": self._run_retry.failure_count + self.subscribe_retry.failure_count,
             "stopped": bool(self._stopped),
-            "trouble": self.subscribe_retry.error or self._run_retry.error or self._describe_delay(now_ns),
+            "trouble": join_problems((self.subscribe_retry.error, self._run_retry.error, self._describe_delay(now_ns))),
         }
 
     def _describe_delay(self, now_ns: int) -> str:

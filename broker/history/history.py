@@ -7,6 +7,7 @@ from typing import Any
 
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.rights import Rights
+from triplewire.broker.runtime.problems import join_problems
 
 from .definition import HistoryDefinition
 from .record.file import HistoryFile
@@ -60,7 +61,7 @@ class History:
     def health(self) -> dict[str, Any]:
         """Return the history's entry in the health report."""
         skipping = "" if self.definition.settings.filters else self.tracker.skipped_rows.describe_problem()
-        failure = self.damage or self.writer.describe_problem() or self.tracker.error
+        failures = self.damage, self.writer.describe_problem(), self.tracker.error
         return {
             "recorded": self.file.recorded_point_count,
             "waiting": self.writer.waiting_change_count,
@@ -68,7 +69,7 @@ class History:
             "deleted": self.writer.deleted_point_count,
             "failures": self.writer.failure_count + self.tracker.failure_count,
             "size": self.file.size_bytes,
-            "trouble": failure or skipping or self.file.loss_report.describe_problem(),
+            "trouble": join_problems((*failures, skipping, self.file.loss_report.describe_problem())),
         }
 
     def close(self) -> None:

@@ -23,6 +23,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from triplewire.broker.errors import BrokerError, ConfigError
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.writer_definitions import WriterDefinitions
 
@@ -196,7 +197,7 @@ class PeerHistories:
                     f"history.{name} has another query, key, value or time than at the writer or leader, and so has "
                     "other points; give both brokers the same section, or rename the history here"
                 )
-        return "; ".join(problems)
+        return join_problems(problems)
 
 
 def describe_hold(name: str) -> str:

@@ -24,10 +24,11 @@ from typing import Protocol
 
 from triplewire.broker.errors import DirectoryInUse, StoreError
 
+from .problems import join_problems
+
 log = logging.getLogger("triplewire.broker.files")
 
 LOSS_REPORT_S = 3600.0  # how long /health mentions a loss after the file has been written again
-_MAX_REPORTED_LOSSES = 5
 
 _active_guards: list[FileGuard] = []
 
@@ -124,7 +125,7 @@ class FileGuard:
 
     def describe_problem(self) -> str:
         """Describe the losses that are not repaired, or else the recent ones. Return "" if there are none."""
-        if errors := self._errors:
-            return "; ".join(errors[:_MAX_REPORTED_LOSSES])
-        losses = list(self._list_recent_losses())[:_MAX_REPORTED_LOSSES]
-        return f"{'; '.join(losses)}; the broker has saved its data again" if losses else ""
+        if errors := self._errors:  # an earlier repair of the same file must not suggest that the data is safe
+            return join_problems(errors)
+        losses = join_problems(self._list_recent_losses())
+        return losses and f"{losses}; the broker has saved its data again"

@@ -11,6 +11,7 @@ from typing import TypeAlias
 from triplewire.broker.errors import BrokerError
 
 from .backoff import Backoff
+from .problems import join_problems
 
 log = logging.getLogger("triplewire.broker.app")
 
@@ -55,7 +56,7 @@ class Supervisor:
 
     def describe_problem(self) -> str:
         """Name the loops that are failing, with their errors, or return an empty string."""
-        return "; ".join(self._errors.values())
+        return join_problems(self._errors.values())
 
     async def _run_with_restarts(self, name: str, work: Work) -> None:
         backoff = Backoff(max_s=_MAX_RESTART_DELAY_S)

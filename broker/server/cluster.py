@@ -18,6 +18,7 @@ from triplewire.broker.replication.replica import KafkaReplica
 from triplewire.broker.replication.replicated_state import ReplicatedState
 from triplewire.broker.replication.settings_comparison import SettingsComparison
 from triplewire.broker.rights import Scope
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import Router
@@ -101,7 +102,7 @@ class KafkaCluster:
         """Return a description of each current problem, by its name in the health report."""
         problems = self.replica.health_problems()
         if self._security is not None and (problem := self._security.describe_problem()):
-            problems.setdefault("updates", problem)
+            problems["updates"] = join_problems((problems.get("updates", ""), problem))
         if problem := self.settings_comparison.describe_problem():
             problems["settings"] = problem
         return problems

@@ -16,6 +16,7 @@ from typing import Any
 from triplewire.broker.config import Config
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.health import HealthMonitor
@@ -123,12 +124,13 @@ class RelayServer:
 
     def _find_problems(self) -> dict[str, str]:
         errors = ((name, stream.history.last_persistence_error) for name, stream in self._streams.items())
-        history_problem = next((f"{name}: {error}" for name, error in errors if error), "")
+        history_problems = [f"{name}: {error}" for name, error in errors if error]
+        node = self._overlay_node.relay_node
         problems = self._credentials.status().problems | {
             "deletions": describe_held_deletions(self._deletion_clock, self._config),
-            "streams": history_problem or self._overlay_node.relay_node.describe_cut_off_stream(),
+            "streams": join_problems(history_problems + node.list_stream_problems()),
             "tasks": self._supervisor.describe_problem(),
-            "trackers": self._overlay_node.relay_node.health()["tracker_trouble"],
+            "trackers": join_problems(node.list_tracker_problems()),
         }
         return {part: reason for part, reason in problems.items() if reason}
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from triplewire.broker.config import Config
 from triplewire.broker.lifecycle import Status
 from triplewire.broker.runtime.clock import ClockJumpDetector
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import HealthMonitor, check_file_descriptors
@@ -59,7 +60,7 @@ class BrokerStatus:
         for status in self._ask(*own_sources, *self._sources):
             for component, reason in status.problems.items():
                 problems[component] = "; ".join(filter(None, (problems.get(component), reason)))
-        problems["monitoring"] = next(iter(self._monitoring_errors.values()), "")
+        problems["monitoring"] = join_problems(self._monitoring_errors.values())
         return {component: reason for component, reason in problems.items() if reason}
 
     def _ask(self, *sources: Callable[[], Status]) -> list[Status]:

@@ -196,6 +196,7 @@ STREAM_EVENT_BYTES_ACCEPTED = Counter(
 SUBSCRIPTION_MISTAKES = Counter(
     "triplewire_subscription_mistakes_total", "Wrong changes of results that the broker has noticed and corrected"
 )
+_LOSSES = _labeled_counter("losses_total", "Times that an input, a stream or a history has lost data", "part")
 _TRACE_SPANS = _labeled_counter("trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome")
 
 JOURNAL_APPEND_FAILURES, JOURNAL_FSYNC_FAILURES = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
@@ -211,6 +212,7 @@ SLOW_SUBSCRIBERS_COALESCED, SLOW_SUBSCRIBERS_DISCONNECTED = (
     _SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed")
 )
 SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (_TRACE_SPANS.labels(label) for label in ("sent", "failed", "dropped"))
+LOSSES_BY_COMPONENT = {component: _LOSSES.labels(component) for component in ("inputs", "streams", "history")}
 _ERROR_COUNTERS = {
     (gate, status): _ERROR_RESPONSES.labels(gate, status)
     for gate in PROTOCOL_LABEL_VALUES
@@ -228,6 +230,7 @@ ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
     _SLOW_SUBSCRIBERS,
     STREAM_EVENT_BYTES_ACCEPTED,
     SUBSCRIPTION_MISTAKES,
+    _LOSSES,
     _TRACE_SPANS,
 )
 

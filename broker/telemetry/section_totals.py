@@ -6,6 +6,8 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from triplewire.broker.runtime.problems import join_problems
+
 
 class SectionTotals:
     """A registry of the running sections of one kind. Any thread may use it.
@@ -50,4 +52,4 @@ class SectionTotals:
 
 def describe_troubles(report: Mapping[str, Any]) -> str:
     """Name the sections in a `SectionTotals.report` that have a `trouble`, each with that text."""
-    return "; ".join(f"{name}: {state['trouble']}" for name, state in report["of"].items() if state["trouble"])
+    return join_problems(f"{name}: {state['trouble']}" for name, state in report["of"].items() if state["trouble"])

@@ -81,6 +81,13 @@ groups:
           summary: "An input of {{ $labels.instance }} has lost messages"
           description: "MQTT messages with QoS 0 were dropped, or Kafka deleted unread records. /health names the input and the cause."
 
+      - alert: TriplewireDataLost
+        expr: increase(triplewire_losses_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A component of {{ $labels.instance }} has lost data: {{ $labels.part }}"
+          description: "The log says what was lost and why, and /health names the last loss for an hour."
+
       - alert: TriplewireOutputRejected
         expr: increase(triplewire_output_messages_set_aside_total[10m]) > 0
         labels: {severity: ticket}
@@ -115,7 +122,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "A stream of {{ $labels.instance }} can't be persisted, or has lost its upstream source"
+          summary: "A stream of {{ $labels.instance }} can't be persisted, or has lost events or its upstream source"
           description: "If the disk is full or failing, published items are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewireUpkeepFailing

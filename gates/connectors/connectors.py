@@ -29,6 +29,7 @@ from triplewire.broker.errors import (
     RequestError,
 )
 from triplewire.broker.lifecycle import Change, Status
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.broker.shared_state import SharedState
@@ -172,13 +173,15 @@ class Connectors:
     def status(self) -> Status:
         """Return the report and the problem of the `outputs` and of the `inputs`.
 
-        A problem names the first connector that fails, those that cannot start, and the orphaned state.
+        A problem names the connectors that fail or cannot start, and the orphaned state.
         """
         report = self._open.report()
         if self._leader is not None:
             for section in SECTIONS:
                 report[section]["at_leader"] = sorted(name for kind, name in self._leader.repeated if kind == section)
-        problems = {section: ". ".join(self._list_problems(section, entry["of"])) for section, entry in report.items()}
+        problems = {
+            section: join_problems(self._list_problems(section, entry["of"])) for section, entry in report.items()
+        }
         return Status(report, problems)
 
     def get_retrier(self, input_name: str) -> SetAsideRetrier:
@@ -423,7 +426,7 @@ class Connectors:
             return ["none of them runs, because of --no-connectors or connectors.enabled = false"]
         if names and self._running_original is not None:
             return [self._describe_copy()]
-        problems = [f"{name}: {state['trouble']}" for name, state in health_by_name.items() if state["trouble"]][:1]
+        problems = [f"{name}: {state['trouble']}" for name, state in health_by_name.items() if state["trouble"]]
         if names and self._leader is not None and self._leader.problem:
             problems.append(self._leader.problem)
         problems += [f"{name.name}: {self._start_errors[name]}" for name in names if name in self._start_errors]

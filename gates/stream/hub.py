@@ -20,6 +20,7 @@ from triplewire.broker.config.stream_checks import check_stream, check_stream_de
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
@@ -230,18 +231,20 @@ class StreamHub:
             "of": stream_health,
         }
 
-    def describe_first_failing_stream(self) -> str:
-        """Return "name: reason" for the first stream that cannot persist, fetch or store its events, or ""."""
+    def list_problems(self) -> list[str]:
+        """Return "name: reasons" for each stream that cannot persist, fetch or store its events."""
+        problems = []
         for name, managed in self._streams_by_name.items():
-            source = managed.event_source
-            source_error = "" if source is None else source.last_error
-            store_problem = "" if managed.store_sink is None else managed.store_sink.problem
-            reason = managed.stream.history.last_persistence_error or store_problem or source_error
-            if not reason and managed.store_sink is not None and managed.store_sink.copy_state is not None:
-                reason = managed.store_sink.copy_state.problem  # last, because the other errors name the cause
-            if reason:
-                return f"{name}: {reason}"
-        return ""
+            reasons = [managed.stream.history.last_persistence_error]
+            if managed.event_source is not None:
+                reasons.append(managed.event_source.last_error)
+            if (sink := managed.store_sink) is not None:
+                reasons.append(sink.problem)
+                if sink.copy_state is not None:
+                    reasons.append(sink.copy_state.problem)
+            if any(reasons):
+                problems.append(f"{name}: {join_problems(reasons)}")
+        return problems
 
     def _validate_stream_added_at_runtime(self, name: str, config: StreamConfig) -> None:
         check_stream(name, config)

@@ -228,7 +228,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, part: streams}
             exp_annotations:
-              summary: "A stream of a can't be persisted, or has lost its upstream source"
+              summary: "A stream of a can't be persisted, or has lost events or its upstream source"
               description: "If the disk is full or failing, published items are rejected until it recovers; /health shows the cause."
       - {alertname: TriplewireStreamNotKept, eval_time: 15m}
 
@@ -355,6 +355,22 @@ tests:
               summary: "An input of a has lost messages"
               description: "MQTT messages with QoS 0 were dropped, or Kafka deleted unread records. /health names the input and the cause."
       - {alertname: TriplewireInputLosing, eval_time: 20m}
+
+  - name: a stream loses a second event while its first loss is still a problem
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_losses_total{instance="a", part="streams"}', values: "1x14 2x20"}
+      - {series: 'triplewire_losses_total{instance="a", part="history"}', values: "0x35"}
+    alert_rule_test:
+      - {alertname: TriplewireDataLost, eval_time: 14m}
+      - alertname: TriplewireDataLost
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, part: streams}
+            exp_annotations:
+              summary: "A component of a has lost data: streams"
+              description: "The log says what was lost and why, and /health names the last loss for an hour."
+      - {alertname: TriplewireDataLost, eval_time: 30m}
 
   - name: a receiver rejects one message
     interval: 1m

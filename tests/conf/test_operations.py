@@ -80,6 +80,7 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_units",
         "triplewire_input_elements_total",
         "triplewire_subscription_mistakes_total",
+        "triplewire_losses_total",
         "triplewire_core_busy_seconds",
         "triplewire_certificate_remaining_seconds",
         "triplewire_deletions_behind_seconds",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 from abc import ABC, abstractmethod
 from typing import NamedTuple
 
@@ -109,6 +110,16 @@ class Row(ABC):
             return problem is not None and all(cause in problem["reason"] for cause in causes)
 
         wait_until(is_reported, message=lambda: f"no problem with {causes}; {self.describe()}")
+
+    def expect_loss(self, *causes, part=None):
+        """Check that `/health` and the metric of the alert report a loss, also after further numbers have arrived."""
+        part = part or self.part
+        self.expect_problem(*causes, part=part)
+        self.send_more()
+        self.expect_delivery()
+        assert part in self.read_health()["problems"]
+        metrics = HTTP.get(f"{self.broker.http}/metrics").text
+        assert float(re.search(rf'^triplewire_losses_total{{part="{part}"}} (.+)', metrics, re.MULTILINE)[1]) > 0
 
     def expect_health(self):
         wait_until(lambda: self.read_health()["status"] == "ok", message=self.describe)

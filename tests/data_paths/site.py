@@ -45,12 +45,12 @@ class Site(contextlib.ExitStack):
     def kafka(self):
         return self._shared_kafka.get()
 
-    def start_broker(self, *settings, data="data"):
+    def start_broker(self, *settings, data="data", env=None):
         """Start a broker with `KEY=VALUE` settings, on the data directory named `data` unless that is None."""
         arguments = [f"--set={setting}" for setting in ("log.level=WARNING", *settings)]
         if data is not None:
             arguments += ["--data", str(self.folder / data)]
-        return self.adopt(RunningBroker.start(*arguments, memory=False))
+        return self.adopt(RunningBroker.start(*arguments, memory=False, env=env))
 
     def adopt(self, program):
         """Return a `RunningProgram`, which is killed when the cell ends."""

@@ -18,14 +18,13 @@ from triplewire.broker.errors import Conflict, Forbidden, StoreError
 from triplewire.broker.history.edit.editing import Editing
 from triplewire.broker.history.edit.edits import Edit, EditOutcome
 from triplewire.broker.history.edit.tombstones import Tombstones
-from triplewire.broker.history.points import NO_VALUE_TYPE, Period, Position
+from triplewire.broker.history.points import NO_VALUE_TYPE, Period, Position, format_time
 from triplewire.broker.history.storage.divergence import (
     end_divergence_at_correction,
     mark_divergence_as_missing,
     start_divergence,
 )
 from triplewire.broker.history.storage.future_points import move_future_points
-from triplewire.broker.history.storage.loss_report import LossReport
 from triplewire.broker.history.storage.point_store import PointBuffer, PointRow, PointStore
 from triplewire.broker.history.storage.present_rows import PresentRows
 from triplewire.broker.history.storage.recent_points import RecentPoints
@@ -40,6 +39,7 @@ from triplewire.broker.history.storage.series import SeriesTable
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
+from triplewire.broker.telemetry.losses import LossReport
 
 from .change import Change
 from .competing_values import CompetingValues
@@ -111,7 +111,7 @@ class HistoryFile:
         self._has_time = True
         self._key_column_count = 1
         self.recorded_point_count = 0
-        self.loss_report = LossReport()
+        self.loss_report = LossReport("history")
         with translate_sqlite_errors(StoreError, str(path)):
             self._database = GuardedDatabase(path, partial(connect_for_writing, path))
             try:
@@ -198,7 +198,7 @@ class HistoryFile:
         self.recent_points.confirm_commit()
         self.recorded_point_count += len(effects.rows) + effects.reconciled_point_count
         if effects.missing_period is not None and not is_new:  # a new file has not lost the time before it
-            self.loss_report.record(effects.missing_period)
+            self.loss_report.record(f"history.{self.path.stem}", _describe_loss(effects.missing_period))
         return effects.outcomes
 
     def correct(self, changes: Iterable[Change], present_rows: PresentRows | None) -> None:
@@ -415,6 +415,12 @@ class HistoryFile:
     def _use_connection(self) -> Iterator[None]:
         with self._database.use(), translate_sqlite_errors(StoreError, str(self.path)):
             yield
+
+
+def _describe_loss(period: Period) -> str:
+    start = "its start" if period.start_us is None else format_time(period.start_us)
+    end = "now" if period.end_us is None else format_time(period.end_us)
+    return f"the points from {start} to {end} are missing, because the updates of that time could not be replayed"
 
 
 def _read_size(path: Path) -> int:

@@ -13,6 +13,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import Query
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.origins import OriginPolicy
@@ -147,15 +148,14 @@ class BrokerEventStreams:
 
     def status(self) -> Status:
         """Return the counters and problems of the streams, their port and the overlay node."""
-        status = Status(
-            {"streams": self._hub.health() | self._stream_port_server.health()},
-            {"streams": self._hub.describe_first_failing_stream()},
-        )
+        status = Status({"streams": self._hub.health() | self._stream_port_server.health()})
+        stream_problems = self._hub.list_problems()
         if self._overlay_node is not None:
-            relay = status.report["relay"] = self._overlay_node.relay_node.health()
-            status.problems["trackers"] = relay["tracker_trouble"]
-            if not status.problems["streams"]:
-                status.problems["streams"] = self._overlay_node.relay_node.describe_cut_off_stream()
+            node = self._overlay_node.relay_node
+            status.report["relay"] = node.health()
+            status.problems["trackers"] = join_problems(node.list_tracker_problems())
+            stream_problems += node.list_stream_problems()
+        status.problems["streams"] = join_problems(stream_problems)
         return status
 
     def _get_health_for_relay_port(self) -> dict[str, Any]:

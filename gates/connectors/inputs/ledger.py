@@ -183,9 +183,8 @@ class InputLedger:
 
     def describe_loss(self) -> str:
         """Return the last loss that the source has recorded, while that is a problem, or else an empty string."""
-        if not (description := self._state_file.losses.description):
+        if not (problem := self._state_file.losses.report.describe_problem()):
             return ""
-        problem = f"{description}; this report ends after an hour"
         if self._state_file.set_aside.summary.message_count:  # the command would delete those too
             return problem
         return f"{problem}, or with `triplewire connectors discard {self._input_name} --all`"

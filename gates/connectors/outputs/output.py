@@ -21,6 +21,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.model import Notification, Query
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
@@ -82,7 +83,7 @@ class OutputConnector(InternalSubscription):
             "waiting_bytes": self._undelivered_events.queued_bytes,
             "set_aside": self.dead_letter_count,
             "last_set_aside": self._last_dead_letter_description,
-            "trouble": self._delivery_error or self.last_error,
+            "trouble": join_problems((self._delivery_error, self.last_error)),
         }
 
     async def run(self) -> None:

@@ -576,15 +576,23 @@ class RelayNode:
             elif now - self._link_idle_since_by_peer.setdefault(peer, now) > _IDLE_LINK_TIMEOUT_S:
                 link.start_closing(1000, "no stream is shared")
 
-    def describe_cut_off_stream(self) -> str:
-        """Return "name: reason" for the first stream that does not get the events of the other relays, or ""."""
+    def list_stream_problems(self) -> list[str]:
+        """Return "name: reason" for each reason why a stream does not get the events of the other relays."""
+        problems = []
         now = asyncio.get_running_loop().time()
         for name, membership in self._memberships_by_stream.items():
             if now - membership.source_id_shared_at < _SHARED_SOURCE_ID_REPORT_S:
-                return f"{name}: events are dropped because another relay has or had the same streams.{name}.source_id"
+                problems.append(
+                    f"{name}: events are dropped because another relay has or had the same streams.{name}.source_id"
+                )
             if membership.is_joined and not membership.is_connected:
-                return f"{name}: cut off from the other relays: {membership.describe_missing_links(self.link_url)}"
-        return ""
+                cause = membership.describe_missing_links(self.link_url)
+                problems.append(f"{name}: cut off from the other relays: {cause}")
+        return problems
+
+    def list_tracker_problems(self) -> list[str]:
+        """Return the last error of each tracker that the node uses and that fails."""
+        return self._tracker_sessions.list_problems()
 
     def health(self) -> dict[str, Any]:
         """Return the node's ID, its tracker's state and its counters, for `/health`."""

@@ -411,6 +411,14 @@ class TrackerSessions:
             )
             return None
 
+    def list_problems(self) -> list[str]:
+        """Return the last error of the default tracker, and of each other one that a stream uses, if it has any."""
+        problems = [self.get_last_error("")[0]]
+        for stream, url in self._tracker_url_by_stream.items():
+            if url != self._default_tracker_url and (error := self.get_last_error(stream)[0]):
+                problems.append(f"{redact_url_credentials(url)}: {error}")
+        return list(filter(None, problems))
+
     def health(self) -> dict[str, Any]:
         """Return the default tracker's URL and last error, for `/health`."""
         last_error, _ = self.get_last_error("")

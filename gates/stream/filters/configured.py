@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import importlib
-import logging
 from collections.abc import Callable
 from typing import cast
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import BrokerError, ConfigError
+from triplewire.broker.telemetry.losses import LossReport
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.filters.filters import UrlParameterFilter, parse_filter
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
-from triplewire.gates.stream.losses import LossReport
-
-log = logging.getLogger("triplewire.gates.stream")
 
 
 class ConfiguredFilter:
@@ -23,8 +20,8 @@ class ConfiguredFilter:
 
     It consists of conditions written like URL parameters, and an optional Python plug-in that may keep state.
 
-    An event that the conditions cannot check does not pass, because the stream may feed an alarm, or have other
-    readers than its source. `losses` reports such events.
+    An event that the conditions or the plug-in cannot check does not pass, because the stream may feed an alarm, or
+    have other readers than its source. `losses` reports such events.
     """
 
     def __init__(
@@ -33,7 +30,8 @@ class ConfiguredFilter:
         url_parameter_filter: UrlParameterFilter,
         plugin_predicate: Callable[[Item], object] | None,
     ) -> None:
-        self.losses = LossReport(stream_name)
+        self.losses = LossReport("streams")
+        self._section = f"streams.{stream_name}"
         self._url_parameter_filter = url_parameter_filter
         self._plugin_predicate = plugin_predicate
 
@@ -50,8 +48,9 @@ class ConfiguredFilter:
             return True
         try:
             return bool(self._plugin_predicate(event))
-        except Exception:
-            log.exception("filter plug-in failed")
+        except Exception as error:  # noqa: BLE001 - the user's code may raise anything
+            loss = f"skipped the event {event.event_id:.60}, because the plug-in failed: {error!r:.200}"
+            self.losses.record(self._section, loss, is_ongoing=True, exc_info=True)
             return False
 
     def _meets_conditions(self, event: Item) -> bool:
@@ -63,9 +62,7 @@ class ConfiguredFilter:
 
         passes = self._url_parameter_filter.accepts_event(ParsedEvent(event, reject))
         if reasons and not passes:
-            self.losses.record_loss(f"skipped an event: {reasons[0]}")
-        else:
-            self.losses.record_success()
+            self.losses.record(self._section, f"skipped an event: {reasons[0]}", is_ongoing=True)
         return passes
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import types
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -11,7 +12,8 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.losses import LossReport
+
+log = logging.getLogger("triplewire.gates.stream")
 
 RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
     {
@@ -29,7 +31,6 @@ RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
 # A long prefix can make a body's terms fill any memory. Measuring them takes time, so only large bodies are measured.
 _LARGE_BODY_BYTES = 256 * 1024
 _MAX_EXPANDED_CHARS_PER_BODY_BYTE = 32
-_UNCHECKED_EVENTS_LOG = LossReport("consumers' filters")
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
@@ -42,7 +43,7 @@ def rdf_format(syntax: str) -> RdfFormat | None:
 
 def _log_and_pass(reason: str) -> bool:
     # A consumer can discard an event, but cannot notice one that it never gets.
-    _UNCHECKED_EVENTS_LOG.record_loss(reason)
+    log.warning("an event passes a consumer's filter unchecked: %s", reason)
     return True
 
 

@@ -30,7 +30,7 @@ class MergedStreamsSource:
     @property
     def last_error(self) -> str:
         """The reason why the filter has recently skipped an event without checking it, or ""."""
-        return self._event_filter.losses.problem
+        return self._event_filter.losses.describe_problem()
 
     @property
     def missed_event_count(self) -> int:

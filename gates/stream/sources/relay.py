@@ -24,6 +24,8 @@ from triplewire.broker.errors import ClientError, ConfigError, ConnectionLost, f
 from triplewire.broker.outbound.http import create_async_http_client
 from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.problems import join_problems
+from triplewire.broker.telemetry.losses import LossReport
 from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError
@@ -37,7 +39,6 @@ from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish
 from triplewire.gates.identity import create_token_source
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.losses import LossReport
 from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 
 from .publishing import create_missed_period_marker, publish_with_retry
@@ -86,7 +87,7 @@ class RemoteStreamSource:
         self._last_event_published_at = 0.0  # publication time of the last accepted event
         self._settings = StreamSettings(ca_file=target_feed.config.ca or None, backoff_longest_s=5.0)
         self._token_source = create_token_source(target_feed.config.login, target_feed.config, paths)
-        self._losses = LossReport(target_feed.name)
+        self._losses = LossReport("streams")
         self._outage = ""
         self._last_contact_at = time.monotonic()
         self._position_file = None if position_path is None else LastSeenPositionFile(position_path)
@@ -95,7 +96,7 @@ class RemoteStreamSource:
     @property
     def last_error(self) -> str:
         """The reason why events of the remote stream do not arrive, or "" if there is none."""
-        return self._outage or self._losses.problem
+        return join_problems((self._outage, self._losses.describe_problem()))
 
     async def run(self) -> None:
         """Mirror the remote stream, retrying after any client error, until the target stream ends."""
@@ -149,8 +150,6 @@ class RemoteStreamSource:
             self._pending_missed_event_markers = []
             valid_events = [event for event in events if self._has_valid_event_body(event)]
             await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
-            if valid_events:
-                self._losses.record_success()
             self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
 
     async def _watch(self, consumer: AsyncStreamConsumer) -> None:
@@ -221,7 +220,7 @@ class RemoteStreamSource:
         try:
             validate_event_body(event)
         except ItemError as error:
-            self._losses.record_loss(f"the invalid event {event.event_id:.60} was skipped: {error!s:.200}")
+            self._record_loss(f"the invalid event {event.event_id:.60} was skipped: {error!s:.200}")
             return False
         return True
 
@@ -282,12 +281,15 @@ class RemoteStreamSource:
             3,
         )
 
+    def _record_loss(self, description: str) -> None:
+        self._losses.record(f"streams.{self._target_feed.name}", description, is_ongoing=True)
+
     def _on_upstream_events_missed(self, gap: Gap) -> None:
         self.upstream_gap_count += 1
         if gap.missing is not None:
-            self._losses.record_loss(f"its source has missed events: {gap.missing}")
+            self._record_loss(f"its source has missed events: {gap.missing}")
         else:
-            self._losses.record_loss(f"events after {gap.last_seen:.60} may be missing, as its source has dropped them")
+            self._record_loss(f"events after {gap.last_seen:.60} may be missing, as its source has dropped them")
             self._pending_missed_event_markers.append(self._create_missed_events_marker())
 
     def _create_missed_events_marker(self) -> Item:

@@ -30,13 +30,14 @@ from typing import NamedTuple
 from triplewire.broker.errors import BrokerError, MalformedRequest
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.problems import join_problems
+from triplewire.broker.telemetry.losses import LossReport
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
 from triplewire.gates.connectors.inputs.refusals import is_broker_trouble
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishEventsResult
-from triplewire.gates.stream.losses import LossReport
 from triplewire.gates.stream.stream import BacklogFull
 
 from .checkpoint import ReaderCheckpoint
@@ -105,7 +106,7 @@ class StoreSink(FeedWrapper):
         self._is_persistent = checkpoint is not None
         self._published_stream_ids = frozenset(published_stream_ids)
         self._max_unstored_events = min(MAX_UNSTORED_EVENTS, max(1, feed.config.max_history_events // 2))
-        self._losses = LossReport(feed.name)
+        self._losses = LossReport("streams")
         self._write_problem = ""
         self._has_had_rdf = any(is_rdf_event(entry.event) for entry in feed.history)
         self._other_event_count = 0
@@ -126,7 +127,7 @@ class StoreSink(FeedWrapper):
         """The reason why events are not stored, or "" if there is none."""
         if not self._has_had_rdf and self._other_event_count >= MAX_EVENTS_BEFORE_FIRST_RDF:
             return f"store_graph has found no RDF in any event; the last had the Syntax {self._other_syntax:.100}"
-        return self._write_problem or self._losses.problem
+        return join_problems((self._write_problem, self._losses.describe_problem()))
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events to the stream, or raise `BacklogFull` if too many earlier events still wait to be stored."""
@@ -214,7 +215,6 @@ class StoreSink(FeedWrapper):
                     await self._store_changes([change])
         else:
             self.stored_event_count += len(changes)
-            self._losses.record_success()
             if self.copy_state is not None:
                 if changes[0].action is _Action.REPLACE:
                     self.copy_state.record_results(changes[0].event_id)
@@ -266,4 +266,5 @@ class StoreSink(FeedWrapper):
         self._write_problem = problem
 
     def _record_skipped_event(self, event_id: str, error: BrokerError) -> None:
-        self._losses.record_loss(f"the event {event_id:.60} was not stored: {error.description:.300}")
+        loss = f"the event {event_id:.60} was not stored: {error.description:.300}"
+        self._losses.record(f"streams.{self.reader.feed.name}", loss, is_ongoing=True)

@@ -38,7 +38,7 @@ class Recording(Row):
 
     def expect_reported_loss(self):
         """Check that the lost points are named by `/health` until a restart, and by a read for good."""
-        self.expect_problem("missing", part="history")
+        self.expect_loss("missing", part="history")
         self.broker.stop()
         self.start()
         assert "Triplewire-Missing" in get_history(self.broker, "a").headers

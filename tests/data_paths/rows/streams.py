@@ -92,8 +92,7 @@ class Mirror(Row):
         self.start_working()
         self.send_invalid(1)
         self.send_more()
-        self.expect_problem("copy", "e4", "JSON")
-        self.expect_recovery()
+        self.expect_loss("copy", "e4", "JSON")
 
     def lost_position(self):
         self.start_working()
@@ -101,14 +100,12 @@ class Mirror(Row):
         self.send(self.take_numbers())
         self.send_more(PEER_HISTORY_ITEMS)
         self.link.restore()
-        self.expect_problem("copy", "e3")
-        self.expect_recovery()
+        self.expect_loss("copy", "e3")
 
     def no_effect(self):
         self.start_working()
         self.send_invalid(3)
-        self.expect_problem("copy", "e6", "JSON")
-        self.expect_recovery()
+        self.expect_loss("copy", "e6", "JSON")
 
 
 class SubscriptionStream(Mirror):
@@ -190,8 +187,7 @@ class JoinStream(StoredStream):
     def refuses_one(self):
         self.start_working()
         self.send_unreadable().raise_for_status()
-        self.expect_problem("derived", "e4", "line 1")
-        self.expect_recovery()
+        self.expect_loss("derived", "e4", "line 1")
 
 
 class FilterStream(JoinStream):

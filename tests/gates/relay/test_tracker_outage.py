@@ -36,4 +36,4 @@ async def test_idle_relays_exchange_events_without_their_tracker(idle_before_s, 
         await publish(events[1])
         assert overlay.sinks["b"].ids == [event.event_id for event in events]
         assert not overlay.sinks["b"].gaps
-        assert not publisher.describe_cut_off_stream()
+        assert not publisher.list_stream_problems()

@@ -185,7 +185,7 @@ async def test_graph_loses_triples_only_if_it_is_a_copy(hub_of, broker, mode, va
     await until(lambda: len(history) == 6 and not hub.health()["store_behind"])
     rows = await broker.whole("SELECT ?t { GRAPH <urn:g> { ?node <urn:value> ?t } }")
     assert sorted(int(value.value) for (value,) in rows) == values
-    assert not hub.describe_first_failing_stream()
+    assert not hub.list_problems()
 
 
 @pytest.mark.parametrize(("configured", "added"), [("copy", "add"), ("add", "copy")])

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from contextlib import closing
-from types import SimpleNamespace
 
+from triplewire.broker.telemetry import losses
 from triplewire.gates.connectors.message import InputMessage
-from triplewire.gates.connectors.state import losses
 from triplewire.gates.connectors.state.input_state import IdempotencyKey, InputConnectorStateFile
 
 
@@ -44,17 +43,18 @@ def test_redelivery_is_recognized_with_twelve_thousand_messages_in_flight():
         assert state.assign_idempotency_keys([message("0")])[0].is_from_earlier_delivery
 
 
-def test_reporting_period_of_a_loss_starts_with_the_loss(monkeypatch):
-    now = 0.0
-    monkeypatch.setattr(losses, "time", SimpleNamespace(monotonic=lambda: now))
-    with closing(InputConnectorStateFile(None)) as state:
-        now += 2 * losses.REPORT_DURATION_S
+def test_loss_outlasts_a_restart_until_its_report_has_ended(tmp_path, monkeypatch):
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
         state.losses.record("inputs.a", "a loss")
-        now += losses.REPORT_DURATION_S - 1
-        state.losses.run_upkeep()
-        assert state.losses.description == "a loss"
-        now += 1
-        state.losses.run_upkeep()
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+        assert (state.losses.description, state.losses.needs_upkeep) == ("a loss", False)
+    with monkeypatch.context() as patch:
+        patch.setattr(losses, "REPORT_DURATION_S", 0)
+        with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+            assert state.losses.needs_upkeep
+            state.losses.run_upkeep()
+            assert not state.losses.needs_upkeep
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
         assert not state.losses.description
 
 

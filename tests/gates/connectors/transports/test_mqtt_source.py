@@ -13,8 +13,8 @@ from support.numbered_readings import build_input_settings, publish_readings
 from support.waiting import until
 
 from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.telemetry import losses
 from triplewire.gates.connectors import connectors as connectors_module
-from triplewire.gates.connectors.state import losses
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 from triplewire.gates.connectors.transports.mqtt import create_source

@@ -21,17 +21,19 @@ def test_event_that_the_conditions_cannot_check_is_skipped_and_reported():
     body = b"".join(b"<urn:s%d> <urn:p> 1 ." % n for n in range(200))
     assert chosen.accepts_event(item("small", b"<urn:s> <urn:p> 1 ."))
     assert not chosen.accepts_event(item("unrelated", body.replace(b"urn:p", b"urn:q")))
-    assert not chosen.losses.problem
+    assert not chosen.losses.description
     assert not chosen.accepts_event(item("dense-event", body))
-    assert "dense-event" in chosen.losses.problem
+    assert "dense-event" in chosen.losses.description
 
 
-def test_plugin_exception_rejects_event_and_is_logged(caplog):
+def test_plugin_exception_rejects_event_and_is_a_loss(caplog):
     chosen = configured_filter(only=("source=src-1",))
     chosen._plugin_predicate = lambda _: 1 / 0
     assert chosen.accepts_event(item("e1")) is False
     assert chosen.accepts_event(item("e1", source_id="other")) is False
     assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError]
+    assert chosen.losses.count == 1
+    assert "e1" in chosen.losses.description
 
 
 @pytest.mark.parametrize(
