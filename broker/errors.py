@@ -22,6 +22,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           IncompleteRange                  a history lacks a part of a query's range
           KeysChanged                      internal: the broker reads the histories again
           IdempotencyKeyOutOfOrder         a numbered idempotency key is lower than the last one
+          UpdateRefused                    a pattern in `refuse` of a named update matches; nothing has changed
         Gone                          410
         PreconditionFailed            412  If-Match or If-None-Match; nothing has changed
         RequestTooLarge               413
@@ -219,6 +220,12 @@ class IdempotencyKeyOutOfOrder(Conflict):
     """An idempotency key `NAME:NUMBER` has a lower number than a request that was already applied."""
 
     code = "idempotency_key_out_of_order"
+
+
+class UpdateRefused(Conflict):
+    """A pattern in `refuse` of a named update has a match. The description is the reason that the settings give."""
+
+    code = "refused"
 
 
 class IdempotencyKeyReused(RequestError):
@@ -545,7 +552,7 @@ class BrokerRefused(ClientError):
     Attributes:
         code: The broker's error code, such as `parsing failed`.
         status: The HTTP status.
-        description: The broker's explanation.
+        description: The broker's explanation. With the code `refused`, it is the reason that a named update gives.
         results: With the code `validation_failed`, the first violations that the update would add. Each maps names
             such as `focusNode`, `resultPath`, `value` and `resultMessage` to RDF terms.
     """

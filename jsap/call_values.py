@@ -19,18 +19,27 @@ def encode_call_values(values: Mapping[str, object]) -> str:
     """Encode values by variable name. The broker gives each its declared type, so a string can also be an IRI.
 
     Raises:
-        ProfileError: A value is not a single RDF term.
+        ProfileError: A value is neither an RDF term nor a list, tuple or set of them.
     """
     members = []
     for name, value in sorted(values.items()):
         try:
-            members.append(f"{json.dumps(name)}:{_encode_value(convert_rdflib_or_numpy_value(value))}")
+            members.append(f"{json.dumps(name)}:{_encode_member(value)}")
         except (ValueError, TypeError, OverflowError) as error:
             raise ProfileError(name, str(error)) from error
     return f"{{{','.join(members)}}}"
 
 
+def _encode_member(value: object) -> str:
+    if isinstance(value, list | tuple):
+        return f"[{','.join(map(_encode_value, value))}]"
+    if isinstance(value, set | frozenset):
+        return f"[{','.join(sorted(map(_encode_value, value)))}]"
+    return _encode_value(value)
+
+
 def _encode_value(value: object) -> str:
+    value = convert_rdflib_or_numpy_value(value)
     match value:
         case NamedNode() | BlankNode() | Literal():
             return encode_term(value)

@@ -86,6 +86,11 @@ def _check_named_updates(config: Config) -> None:
         _check_name_in_url(name, path)
         if (section.jsap or section.id) if section.update else (section.types or not section.jsap):
             raise InvalidSetting(path, "set either update with its types, or jsap with an optional id")
+        for reason, pattern in section.refuse.items():
+            if not reason.strip() or not pattern.strip():
+                raise InvalidSetting(f"{path}.refuse", f"{reason!r}: each entry needs a reason and a pattern")
+        if section.refuse and config.store.query_endpoint:
+            raise InvalidSetting(f"{path}.refuse", "a remote store cannot check a pattern and write in one step")
 
 
 def _check_automation(config: Config) -> None:

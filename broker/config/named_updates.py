@@ -13,10 +13,11 @@ class NamedUpdateConfig:
     types: dict[str, str] = field(default_factory=dict)
     caller: str = ""
     caller_name: str = ""
+    refuse: dict[str, str] = field(default_factory=dict)
     jsap: FileName = ""
     id: str = ""
 
     @property
     def is_enabled(self) -> bool:
         """Whether any of the section's settings is given."""
-        return bool(self.update or self.types or self.caller or self.caller_name or self.jsap or self.id)
+        return any((self.update, self.types, self.caller, self.caller_name, self.refuse, self.jsap, self.id))

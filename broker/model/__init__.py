@@ -41,6 +41,7 @@ from .writes import (
     JournalReplayRequest,
     LateReading,
     NamedCall,
+    Refusal,
     Update,
     UpdateResult,
 )
@@ -79,6 +80,7 @@ __all__ = [
     "Query",
     "QueryForm",
     "QueryTables",
+    "Refusal",
     "Row",
     "SnapshotPurpose",
     "SubscribeRequest",

@@ -23,6 +23,13 @@ class NamedCall(NamedTuple):
     values: str
 
 
+class Refusal(NamedTuple):
+    """A condition under which an update is refused. `sparql` is a trial update (`broker/update/refusals.py`)."""
+
+    reason: str
+    sparql: str
+
+
 @dataclass(slots=True, unsafe_hash=True)
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
@@ -35,7 +42,7 @@ class Update:
 
     An `is_trusted` update has its text from the settings. It may read and change every graph, but its sender learns
     only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
-    text, but a `call`.
+    text, but a `call`. The store evaluates the `refusals` just before the update, unless that is already applied.
 
     `is_internal` is as in `GraphStoreWrite`. The journal records the `author` (`broker/journal/authors.py`).
 
@@ -58,6 +65,7 @@ class Update:
     is_internal: Final[bool] = False
     author: Final[str] = field(default="", compare=False)
     planner: Final[Callable[[Store, Callable[[], None] | None], QuadDelta] | None] = None
+    refusals: Final[tuple[Refusal, ...]] = ()
 
     @property
     def planning_rights(self) -> Rights:

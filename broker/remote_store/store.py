@@ -243,6 +243,8 @@ class EndpointStore:
             RequestError, EndpointError: The update failed.
         """
         _require_unrestricted_rights(update.planning_rights)
+        if update.refusals:
+            raise UnsupportedOperation("a remote endpoint cannot check the refusals of an update as it applies it")
         check_update_limits(update.sparql, self._limits)
         dataset_parameters = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
         dataset_parameters += [

@@ -257,8 +257,7 @@ class UpdateForwarder:
 
     async def _send_request(self, request: Update | GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
         if restricted_writes.needs_restricted_route(request):
-            body = restricted_writes.encode_restricted_write(request)
-            return await self._http.post(self._restricted_write_url, content=body, headers=headers)
+            return await self._send_restricted_write(request, headers)
         if isinstance(request, GraphStoreWrite):
             return await self._send_graph_write(request, headers)
         if not request.using_graphs and not request.using_named_graphs:
@@ -270,6 +269,16 @@ class UpdateForwarder:
             "using-named-graph-uri": list(request.using_named_graphs),
         }
         return await self._http.post(self._update_url, data=form, headers=headers)
+
+    async def _send_restricted_write(self, write: Update | GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
+        body = restricted_writes.encode_restricted_write(write)
+        if isinstance(write, GraphStoreWrite) or not write.refusals:
+            return await self._http.post(self._restricted_write_url, content=body, headers=headers)
+        url = self._journal_url + restricted_writes.REFUSABLE_SUBPATH
+        response = await self._http.post(url, content=body, headers=headers)
+        if response.status_code in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:
+            raise UnsupportedOperation(f"{self._leader_url} does not support the setting refuse; upgrade it first")
+        return response
 
     async def _send_graph_write(self, write: GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
         parameters = {"default": ""} if write.graph is None else {"graph": write.graph}

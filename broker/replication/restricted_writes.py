@@ -1,8 +1,10 @@
-"""Forwarding of writes that have a precondition, or whose clients have rights to only some graphs.
+"""Forwarding of writes that have a precondition or refusals, or whose clients have rights to only some graphs.
 
 Only the broker that plans a write can check those, so they travel with the write. They have a route of their own,
 because a broker of an earlier version would ignore a header, and apply the write unconditionally and with the
 forwarder's rights. The body is one line of JSON, followed by the text of the update or by the triples.
+
+For the same reason, an update with refusals goes to a second path, which the same gate serves.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ import json
 from typing import Any
 
 from triplewire.broker.errors import Forbidden, MalformedRequest, MethodNotAllowed
-from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Refusal, Update
 from triplewire.broker.rights import Rights, Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -21,6 +23,7 @@ from triplewire.gates.sparql.idempotency import read_idempotency_key
 from triplewire.gates.sparql.update import WriteExecutor, build_write_response_headers
 
 SUBPATH = "/restricted"
+REFUSABLE_SUBPATH = "/refusable"
 METHODS = ("POST", "OPTIONS")
 
 
@@ -31,7 +34,9 @@ def is_restricted(rights: Rights) -> bool:
 
 def needs_restricted_route(write: Update | GraphStoreWrite) -> bool:
     """Return whether a write must be forwarded on this module's route."""
-    return is_restricted(write.rights) or (isinstance(write, GraphStoreWrite) and write.precondition is not None)
+    if is_restricted(write.rights):
+        return True
+    return bool(write.refusals) if isinstance(write, Update) else write.precondition is not None
 
 
 def encode_rights(rights: Rights) -> dict[str, Any]:
@@ -50,6 +55,8 @@ def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
     head = encode_rights(write.rights)
     if isinstance(write, Update):
         head |= {"using": write.using_graphs, "using_named": write.using_named_graphs}
+        if write.refusals:
+            head["refusals"] = write.refusals
         if write.is_trusted:
             # The nesting makes an earlier version refuse the update, instead of hiding graphs from its conditions.
             head = {"trusted": head}
@@ -78,7 +85,9 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
         if "method" in head:
             operation = GraphStoreOperation(head["method"])
             return GraphStoreWrite(operation, head["graph"], text, rights, head["dataset"], precondition=precondition)
-        return Update(text, tuple(head["using"]), tuple(head["using_named"]), rights, is_trusted=is_trusted)
+        using, using_named = tuple(head["using"]), tuple(head["using_named"])
+        refusals = tuple(Refusal(str(reason), str(sparql)) for reason, sparql in head.get("refusals", ()))
+        return Update(text, using, using_named, rights, is_trusted=is_trusted, refusals=refusals)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise MalformedRequest(f"the body is not a forwarded write: {error!r:.200}") from error
 

@@ -189,7 +189,8 @@ def _add_replication_routes(
         gate = broker.gate_wrappers.wrap_write_gate(
             restricted_writes.RestrictedWriteGate(broker.engine.scheduler, digests)
         )
-        router.add_route(f"{base}{restricted_writes.SUBPATH}", gate, restricted_writes.METHODS, Scope.ADMIN)
+        for subpath in (restricted_writes.SUBPATH, restricted_writes.REFUSABLE_SUBPATH):
+            router.add_route(f"{base}{subpath}", gate, restricted_writes.METHODS, Scope.ADMIN)
     if broker.access_control.passwords is not None:
         from triplewire.broker.replication import passwords  # only a broker with logins loads their libraries
 

@@ -12,6 +12,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.elements import ElementPlan, plan_elements
 from triplewire.broker.update.planners import build_update_planners
+from triplewire.broker.update.refusals import check_refusals
 from triplewire.broker.update.snapshots import plan_snapshot
 from triplewire.broker.update.split import SplitUpdateText
 
@@ -38,7 +39,14 @@ class UpdatePlanning:
         self._prepared_planner, self._general_planner = planners[-2:]
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
-        """Return the change that an update asks for, from the first planner that handles it."""
+        """Return the change that an update asks for, from the first planner that handles it.
+
+        Raises:
+            UpdateRefused: One of the update's refusals matches.
+        """
+        if update.refusals:
+            with self._dataset.deleted_quad_tracker.measure_evaluation():
+                check_refusals(store, update, self._prepared_planner, self._general_planner)
         if update.planner is not None:
             return update.planner(store, self._pause)
         planners = self._fast_planners

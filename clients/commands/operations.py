@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import IO, Any, TypeVar
+from typing import IO, Any, TypeAlias, TypeVar
 
 import click
 from click.core import ParameterSource
@@ -18,6 +18,7 @@ from .common import CredentialAndTlsOptions, apply_click_options, read_sparql, s
 from .graph_options import GraphResolver
 
 C = TypeVar("C", bound="Callable[..., object]")
+_Values: TypeAlias = Mapping[str, str | list[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ class ProfileEntry:
 
     builder: JsapRequestBuilder
     name: str
-    values: dict[str, str]
+    values: _Values
     is_url_given: bool
 
     def build_query(self, url: str) -> OperationWithEndpoint[Query]:
@@ -99,7 +100,7 @@ class BrokerUpdate:
     """A named update of the broker at `--url`, with its values. The methods are those of `SparqlText`."""
 
     name: str
-    values: dict[str, str]
+    values: _Values
 
     def build_update(self, url: str) -> OperationWithEndpoint[Update]:
         """Return the call and its endpoint."""
@@ -134,7 +135,8 @@ def operation_options(kind: str) -> Callable[[C], C]:
             metavar="VAR=VALUE",
             multiple=True,
             callback=_parse_bindings,
-            help=f"With --jsap{' or --run' * is_update}: the value of a variable. Repeat it for several.",
+            help=f"With --jsap{' or --run' * is_update}: the value of a variable. Repeat it for several. "
+            "VAR[]=VALUE adds a value to a list.",
         ),
     )
 
@@ -146,7 +148,7 @@ def operation_options(kind: str) -> Callable[[C], C]:
             file: IO[bytes] | None,
             profile: str | None,
             name: str | None,
-            values: dict[str, str],
+            values: _Values,
             run: str | None = None,
             **other_options: Any,
         ) -> object:
@@ -181,11 +183,18 @@ def override_query_dataset(
     )
 
 
-def _parse_bindings(_: click.Context, __: click.Parameter, arguments: tuple[str, ...]) -> dict[str, str]:
-    bindings = {}
+def _parse_bindings(_: click.Context, __: click.Parameter, arguments: tuple[str, ...]) -> _Values:
+    bindings: dict[str, str] = {}
+    lists: dict[str, list[str]] = {}
     for text in arguments:
         name, equals, value = text.partition("=")
         if not equals:
             raise click.BadParameter(f"{text!r} is not VAR=VALUE")
-        bindings[name.lstrip("?$")] = value
-    return bindings
+        name = name.lstrip("?$")
+        if name.endswith("[]"):
+            lists.setdefault(name.removesuffix("[]"), []).append(value)
+        else:
+            bindings[name] = value
+    if both := bindings.keys() & lists.keys():
+        raise click.BadParameter(f"{min(both)} is given both as one value and as a list")
+    return {**bindings, **lists}

@@ -1,4 +1,4 @@
-"""One named update: loading and checking its text, and building an `Update` for each call."""
+"""One named update: checking its text and its refusals, and building an `Update` for each call."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Any
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
+from triplewire.broker.config import Config, NamedUpdateConfig
 from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
 from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
 from triplewire.broker.security.callers import CallerIris, get_caller_name
-from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
-from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
-from triplewire.jsap.terms import ForcedBinding, format_term
-from triplewire.jsap.variable_scan import scan_variables
+from triplewire.jsap.terms import format_term
 
+from .loading import load_update
+from .refusals import RefusalTemplate
 from .text_checks import check_text
-from .values import ValueType, parse_values
+from .value_uses import find_compared_values
+from .values import Cardinality, ValueType, parse_values, split_type_name
 
 
 class NamedUpdate:
@@ -30,6 +30,8 @@ class NamedUpdate:
 
     Attributes:
         configured: The text, with a forced binding for each value and for the caller.
+        optional_variables: The names of the variables whose type ends with `?` or `*`.
+        warnings: What looks wrong in the section.
 
     Raises:
         ConfigError: The section is invalid.
@@ -40,23 +42,45 @@ class NamedUpdate:
         self._name = name
         self._caller_variable = section.caller.removeprefix("?")
         self._caller_name_variable = section.caller_name.removeprefix("?")
-        self.configured = _load_update(name, section, config)
+        self.configured = load_update(name, section, config)
         profile = self.configured.profile
         self._bindings = profile.updates[self.configured.id].forced_bindings
+        cardinalities = {variable: split_type_name(type_name)[1] for variable, type_name in section.types.items()}
+        optional = [variable for variable, cardinality in cardinalities.items() if cardinality is not Cardinality.ONE]
+        self.optional_variables = optional
         try:
-            usage = check_text(self.configured, config.sparql)
+            usage = check_text(self.configured, config.sparql, optional)
+            self._refusals = [
+                RefusalTemplate(
+                    *entry, update=self.configured, optional_names=optional, setting=f"{path}.refuse", config=config
+                )
+                for entry in section.refuse.items()
+            ]
+            usages = [usage, *(refusal.usage for refusal in self._refusals)]
+            compared = {name for each in usages for where in each.where_clauses for name in find_compared_values(where)}
             self._types = {
-                variable: ValueType(binding, profile.namespaces)
+                variable: ValueType(
+                    binding,
+                    profile.namespaces,
+                    cardinalities.get(variable, Cardinality.ONE),
+                    is_compared=variable in compared,
+                )
                 for variable, binding in self._bindings.items()
                 if variable not in {self._caller_variable, self._caller_name_variable}
             }
         except (ValueError, ProfileError, RequestError, SyntaxError) as error:
             raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
-        self._read_graph_variables = usage.read_variables - {self._caller_variable}
+        self._read_graph_variables = {name for each in usages for name in each.read_variables} - {self._caller_variable}
         self._written_graph_variables = usage.written_variables - {self._caller_variable}
         self._deleting_variables = usage.deleting_variables
         self._graphs_with_deletions = usage.graphs_with_deletions
         self._binder = UpdateBinder(*self.configured)
+        self.warnings = [
+            f"{path} compares ?{variable}, but a comparison fails if only one of two times has a zone, and a rule then "
+            "finds no conflict; use the type xsd:dateTimeStamp, which requires a zone"
+            for variable, value_type in self._types.items()
+            if value_type.may_compare_times_without_zone
+        ]
 
     @property
     def variables(self) -> list[str]:
@@ -84,6 +108,8 @@ class NamedUpdate:
             rights = _extend_rights(rights.readable_graphs, rights.writable_graphs, graphs)
         try:
             update = self._binder.bind(values, rights, is_trusted=is_trusted, author=access.author)
+            if self._refusals:
+                update = replace(update, refusals=tuple([refusal.bind(values) for refusal in self._refusals]))
         except ValueError as error:
             raise MalformedRequest(f"{error!s:.500}") from error
         if is_trusted and (self._read_graph_variables or self._written_graph_variables):
@@ -99,9 +125,8 @@ class NamedUpdate:
                 raise MalformedRequest(f"{self._name} takes no value for {name!r:.100}{hint}")
         values: dict[str, object] = {}
         for name, value_type in self._types.items():
-            value = members.get(name)
             try:
-                values[name] = None if value is None else value_type.narrow(value)  # the binder applies the defaults
+                values[name] = value_type.narrow(members.get(name))
             except ValueError as error:
                 raise MalformedRequest(f"?{name}: {error!s:.500}") from error
         return values
@@ -133,40 +158,3 @@ def _extend_rights(readable_graphs: GraphSet, writable_graphs: GraphSet, graphs_
     """
     rights = Rights(readable_graphs, None, unite_names(writable_graphs, graphs_with_deletions))
     return ALL_RIGHTS if rights == ALL_RIGHTS else rights
-
-
-def _load_update(name: str, section: NamedUpdateConfig, config: Config) -> ConfiguredUpdate:
-    path = f"updates.{name}"
-    if section.update:
-        types = dict(section.types)
-        for variable, binding in _create_caller_bindings(path, section, section.update).items():
-            if variable in types:
-                raise InvalidSetting(f"{path}.types", f"the broker fills in ?{variable} for the caller; remove it here")
-            types[variable] = binding.datatype or "iri"
-        source = InputConfig(update=section.update, types=types)
-        return load_configured_update(path, source, config, variables_setting="types")
-    profile, update_id = load_configured_update(path, InputConfig(jsap=section.jsap, id=section.id or name), config)
-    entry = profile.updates[update_id]
-    bindings = {**entry.forced_bindings, **_create_caller_bindings(path, section, entry.sparql)}
-    return ConfiguredUpdate(replace(profile, updates={update_id: replace(entry, forced_bindings=bindings)}), update_id)
-
-
-def _create_caller_bindings(path: str, section: NamedUpdateConfig, sparql: str) -> dict[str, ForcedBinding]:
-    """Return the forced bindings for the caller's IRI and name, as far as the section names variables for them."""
-    variables = scan_variables(sparql).variable_names()
-    bindings: dict[str, ForcedBinding] = {}
-    for setting, text, binding in (
-        ("caller", section.caller, ForcedBinding("uri")),
-        ("caller_name", section.caller_name, ForcedBinding("literal", datatype=f"<{XSD}string>")),
-    ):
-        if not (variable := text.removeprefix("?")):
-            continue
-        if variable not in variables:
-            hint = format_similar_or_all_names_hint(variable, variables)
-            raise InvalidSetting(f"{path}.{setting}", f"the update has no variable {variable!r}{hint}")
-        if variable in bindings:
-            raise InvalidSetting(
-                f"{path}.{setting}", f"?{variable} already gets the caller's IRI; use another variable"
-            )
-        bindings[variable] = binding
-    return bindings

@@ -9,6 +9,7 @@ from triplewire.broker.errors import (
     IdempotencyKeyOutOfOrder,
     IdempotencyKeyReused,
     Overloaded,
+    UpdateRefused,
     ValidationFailed,
 )
 from triplewire.broker.model import Update
@@ -17,7 +18,9 @@ from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 log = logging.getLogger("triplewire.gates.http")
 
 # These errors quote no data, or only that of readable graphs. A follower knows its leader's errors only by their code.
-_HARMLESS_CODES = frozenset({ValidationFailed.code, IdempotencyKeyOutOfOrder.code, IdempotencyKeyReused.code})
+_HARMLESS_CODES = frozenset(
+    {UpdateRefused.code, ValidationFailed.code, IdempotencyKeyOutOfOrder.code, IdempotencyKeyReused.code}
+)
 
 
 def raise_redacted_if_sensitive(error: BrokerError, update: Update) -> None:

@@ -29,7 +29,10 @@ class NamedUpdateGate:
         """Run the named update for POST, or list its variables for GET. Raise `BrokerError` if that fails."""
         named_update = self._named_updates.find(_read_name(request), request.client_access)  # before the body is read
         if request.method == "GET":
-            body = json.dumps({"variables": named_update.variables}).encode()
+            signature = {"variables": named_update.variables}
+            if named_update.optional_variables:
+                signature["optional"] = named_update.optional_variables
+            body = json.dumps(signature).encode()
             await response.send(200, JSON_CONTENT_TYPE, body, [("Cache-Control", "no-store")])
             return
         if request.method != "POST":

@@ -224,7 +224,7 @@ def _describe_named_updates() -> OpenApiObject:
             "List the variables of a named update", ok=json_object, parameters=[name], refusals=(404,)
         ),
         "post": _build_operation(
-            "Run a named update with a value for each of its variables",
+            "Run a named update with the values of its variables",
             ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON_MEDIA_TYPE),
             parameters=[name],
             body=json_object,

@@ -16,10 +16,14 @@ b = "http://building.example/"
 
 [updates.acknowledge]
 update = '''
-INSERT { ?alarm b:seenAt ?now ; b:seenBy ?me }
-WHERE { ?alarm a b:Alarm FILTER NOT EXISTS { ?alarm b:seenAt ?earlier } BIND(NOW() AS ?now) }'''
-types = {alarm = "iri"}
+INSERT { ?alarm b:seenAt ?now ; b:seenBy ?me ; b:seenAs ?seen }
+WHERE {
+  ?alarm a b:Alarm FILTER NOT EXISTS { ?alarm b:seenAt ?earlier } BIND(NOW() AS ?now)
+  OPTIONAL { VALUES ?seen { ?level } }
+}'''
+types = {alarm = "iri", level = "xsd:integer?"}
 caller = "me"
+refuse = {"Call the <b>fire brigade</b>" = "?alarm b:of <urn:cellar>"}
 """
 PERMISSIONS = """
 [clients.caretaker]
@@ -33,12 +37,13 @@ run = ["acknowledge"]
 """
 TILE = {
     "title": "Alarms to acknowledge",
-    "sparql": "SELECT ?alarm ?sensor { ?alarm b:of ?sensor FILTER NOT EXISTS { ?alarm b:seenAt ?at } }",
+    "sparql": "SELECT ?alarm ?sensor ?level { ?alarm b:of ?sensor OPTIONAL { ?alarm b:level ?level } "
+    "FILTER NOT EXISTS { ?alarm b:seenAt ?at } }",
     "options": {"hiddenColumns": "alarm"},
     "action": {"title": "Acknowledge", "run": "acknowledge"},
 }
 ALARMS = "INSERT DATA { <urn:a1> a b:Alarm ; b:of <urn:attic> . <urn:a2> a b:Alarm ; b:of <urn:cellar> . "
-ALARMS += "<urn:a3> a b:Alarm ; b:of <urn:hall> }"
+ALARMS += "<urn:a3> a b:Alarm ; b:of <urn:hall> ; b:level 2 }"
 EVERYTHING = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 
 
@@ -89,6 +94,8 @@ def test_viewer_acknowledges_with_the_button(site, browser, axe):
         dialog.get_by_label("Do not ask again").check()
         click_button(dialog, "Confirm")
         expect(rows).to_have_count(2)
+        click_button(rows.filter(has_text="cellar"), "Acknowledge")
+        expect(page.locator("#toast")).to_contain_text("Call the <b>fire brigade</b>")
         click_button(rows.filter(has_text="hall"), "Acknowledge")
         expect(rows).to_have_count(1)
 
@@ -99,3 +106,4 @@ def test_viewer_acknowledges_with_the_button(site, browser, axe):
         expect(page.get_by_role("button", name="Acknowledge", exact=True)).to_have_count(0)
     eve = "urn:triplewire:user:person:eve"
     assert select(site, "SELECT ?a ?by { ?a b:seenBy ?by }") == [f"urn:a1,{eve}", f"urn:a3,{eve}"]
+    assert select(site, "SELECT ?a ?level { ?a b:seenAs ?level }") == ["urn:a3,2"]

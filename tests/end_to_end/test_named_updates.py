@@ -110,7 +110,7 @@ def test_python_values_get_the_declared_types(app):
     app.run("measure", sensor=Iri("urn:python"), t=1e-7, at=time)
     assert read_objects(app, "urn:python") == [time, Decimal("0.0000001")]
     with pytest.raises(ProfileError):
-        app.run("measure", sensor=["urn:a"], t=1, at=time)
+        app.run("measure", sensor=object(), t=1, at=time)
 
 
 def test_producer_is_limited_to_its_own_update(broker, token, folder, app):

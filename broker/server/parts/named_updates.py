@@ -41,8 +41,11 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
             with problems.collect():
                 updates[name] = NamedUpdate(name, section, config)
                 contents = updates[name].configured.describe() if section.jsap else None
-                sparql = [section.update, *section.types.values(), str(contents)]
+                sparql = [section.update, *section.types.values(), *section.refuse.values(), str(contents)]
+                if section.refuse:
+                    contents = [contents or [], list(section.refuse)]  # their order matters
                 digests.add(f"updates.{name}", section, contents, sparql=sparql)
+                problems.warnings += updates[name].warnings
         if config.alarms and ACKNOWLEDGE_UPDATE_NAME not in updates:
             from triplewire.broker.automation.alarms.rule import build_acknowledge_update
             from triplewire.gates.named_updates.definition import NamedUpdate

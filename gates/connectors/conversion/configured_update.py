@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import astuple
 from typing import NamedTuple
 
@@ -43,11 +43,17 @@ class ConfiguredUpdate(NamedTuple):
 
 
 def load_configured_update(
-    path: str, config: InputConfig, broker_config: Config, *, variables_setting: str = "bindings"
+    path: str,
+    config: InputConfig,
+    broker_config: Config,
+    *,
+    variables_setting: str = "bindings",
+    other_variables: Collection[str] = (),
 ) -> ConfiguredUpdate:
     """Return the update that an input's settings give or name. `path` names the settings section in errors.
 
-    An error about a variable without a value recommends `variables_setting`.
+    An error about a variable without a value recommends `variables_setting`. The settings may declare
+    `other_variables` although the update does not use them.
 
     Raises:
         ConfigError: If the update is missing or invalid, or the settings do not fit its variables.
@@ -57,7 +63,7 @@ def load_configured_update(
         if not broker_config.store.query_endpoint:
             _check_jsap_update_syntax(path, config, profile, broker_config)
         return ConfiguredUpdate(profile, config.id)
-    profile = _build_profile(path, config, broker_config.sparql.prefixes)
+    profile = _build_profile(path, config, broker_config.sparql.prefixes, other_variables)
     try:
         if not broker_config.store.query_endpoint:  # a remote store may have a dialect of its own
             _check_update(path, profile, broker_config, variables_setting)
@@ -94,28 +100,36 @@ def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
 
 def _check_jsap_update_syntax(path: str, config: InputConfig, profile: Profile, broker_config: Config) -> None:
     """Refuse an update that is invalid with examples for its values, because the input would refuse every message."""
-    entry = profile.updates[config.id]
-    values = make_sample_binding_values(entry, profile.namespaces)
-    for use in scan_variables(entry.sparql).variable_uses:
-        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in values:
-            values[use.name] = "1"
     try:
-        example = profile.update(config.id, values)
-    except ProfileError:  # the example may be at fault
-        return
-    sparql = broker_config.sparql
-    try:
-        validate_update(example.sparql, example, broker_config.limits)
-        refuse_history_clauses(example.sparql, sparql)
-        check_syntax(example.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
+        check_example_syntax(ConfiguredUpdate(profile, config.id), broker_config)
     except RequestError as error:
         reason = error.reason if isinstance(error, SparqlSyntaxError) and error.reason else error.description
         raise InvalidSetting(f"{path}.id", f"{config.id} in {config.jsap}: {reason}") from error
 
 
-def _build_profile(path: str, config: InputConfig, prefixes: Mapping[str, str]) -> Profile:
+def check_example_syntax(configured: ConfiguredUpdate, broker_config: Config) -> None:
+    """Raise `RequestError` if an update is invalid or too complex with examples for its values."""
+    profile, update_id = configured
+    entry = profile.updates[update_id]
+    values = make_sample_binding_values(entry, profile.namespaces)
+    for use in scan_variables(entry.sparql).variable_uses:
+        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in values:
+            values[use.name] = "1"
+    try:
+        example = profile.update(update_id, values)
+    except ProfileError:  # the example may be at fault
+        return
+    sparql = broker_config.sparql
+    validate_update(example.sparql, example, broker_config.limits)
+    refuse_history_clauses(example.sparql, sparql)
+    check_syntax(example.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
+
+
+def _build_profile(
+    path: str, config: InputConfig, prefixes: Mapping[str, str], other_variables: Collection[str]
+) -> Profile:
     """Build a profile with the setting `update`, whose forced bindings are the names in `bindings` and `types`."""
-    variables = scan_variables(config.update).variable_names()
+    variables = scan_variables(config.update).variable_names().union(other_variables)
     for setting, names in (("bindings", config.bindings), ("types", config.types)):
         for name in names:
             if name not in variables:

@@ -289,10 +289,13 @@ export class Triplewire<Format extends keyof RowFormats = "values"> {
   /** Apply an update once, after this client's earlier ones. Resolve when this client's live rows include it. */
   // biome-ignore lint/suspicious/noConfusingVoidType: the result stays assignable to Promise<void>, as in version 0.4
   update(text: string, options?: UpdateOptions): Promise<Receipt & void>;
-  /** Like `update`, but run a named update of the broker. A string can also stand for an IRI, a number or a time. */
+  /**
+   * Like `update`, but run a named update of the broker. A string can also stand for an IRI, a number or a time. If the
+   * update refuses the call, the BrokerError has the code "refused", and the reason as its `description`.
+   */
   run(
     name: string,
-    values?: Record<string, SingleValue>,
+    values?: Record<string, SingleValue | readonly SingleValue[] | ReadonlySet<SingleValue> | null | undefined>,
     options?: Omit<UpdateOptions, "parameters">,
   ): Promise<Receipt>;
   /** Return the name and the IRI under which the broker knows the current user. */

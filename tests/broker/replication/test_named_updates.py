@@ -2,8 +2,10 @@
 
 import secrets
 
+import httpx
 import pytest
 from support.cluster_clients import PERMISSIONS
+from support.named_updates import BOOKING_SETTINGS, race_for_slot
 
 from triplewire.clients import connect
 from triplewire.clients.cli import run
@@ -36,3 +38,19 @@ def test_replica_forwards_calls_and_applies_them_after_a_takeover(sharing, tmp_p
         assert app.run("count") == (1, 0)
         rows = app.query("SELECT ?me ?n { ?me <urn:had> ?n } ORDER BY ?n")
         assert [(row["me"], row["n"]) for row in rows] == [("urn:triplewire:user:client:ann", n) for n in (1, 2, 3)]
+
+
+def test_writer_evaluates_the_refusals_and_its_successor_recognizes_a_retry(sharing, tmp_path):
+    (tmp_path / "broker.toml").write_text(BOOKING_SETTINGS)
+    sharing.settings += ["--config", str(tmp_path / "broker.toml")]
+    writer, replica = sharing.start(), sharing.start()
+    assert race_for_slot([replica.http], "book", 1) == {None: 1, "Taken": 49}
+    assert race_for_slot([replica.http, writer.http], "book_range", 2) == {None: 1, "Taken": 49}
+
+    def book(key):
+        url = f"{replica.http}/updates/book"
+        return httpx.post(url, json={"slot": 3}, headers={"Idempotency-Key": key}, timeout=60).status_code
+
+    assert book("first") == 200
+    sharing.kill(writer)
+    assert [book("first"), book("second")] == [200, 409]

@@ -21,5 +21,8 @@ export const t: number = useLiveQuery<{ t: number }>(plain, "").rows[0].t;
 useLiveQuery<Entry>(plain, "");
 // @ts-expect-error: the rows of this client hold terms
 useLiveQuery<{ t: number }>(exact, "");
+await plain.run("tag", { tags: [entries[0].concept, "ex:a"], more: new Set([1]), label: entries[0].label, due: null });
+// @ts-expect-error: each member of a list needs a value
+await plain.run("tag", { tags: [null] });
 // @ts-expect-error: the variable may be unbound
 sparql`${entries[0].label}`;

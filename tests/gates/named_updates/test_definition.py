@@ -6,39 +6,16 @@ import json
 from dataclasses import replace
 
 import pytest
+from support.named_updates import ANN, PREFIX, RUNNER
 from support.stores import embedded
 
-from triplewire.broker.config import Config, load
 from triplewire.broker.errors import ConfigError, Forbidden, MalformedRequest, NotFound
 from triplewire.broker.model import Update
 from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
 from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.broker.security.anonymous import AnonymousAccess
-from triplewire.gates.named_updates.definition import NamedUpdate
-from triplewire.gates.named_updates.registry import NamedUpdates
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-PREFIX = "PREFIX : <urn:x:> "
-RUNNER = Access("ann", frozenset(), replace(NO_RIGHTS, runnable_updates=frozenset({"u", "absent"})))
-ANN = "<urn:triplewire:user:client:ann>"
-
-
-@pytest.fixture
-def define(tmp_path):
-    """A function that reads a settings file with one section, `[updates.u]`, and returns the registry."""
-
-    def define(update="", types=None, **settings):
-        if update:
-            settings["update"] = PREFIX + update
-        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-        lines += [f"types.{name} = {json.dumps(value)}" for name, value in (types or {}).items()]
-        (tmp_path / "broker.toml").write_text("\n".join(["[updates.u]", *lines]))
-        config = load(tmp_path / "broker.toml", environment={})
-        registry = NamedUpdates(Config())
-        registry.by_name = {"u": NamedUpdate("u", config.updates["u"], config)}
-        return registry
-
-    return define
 
 
 def insert_object(registry, value_json):

@@ -33,6 +33,12 @@ types = {card = "iri", at = "xsd:dateTime"}
 update = "INSERT DATA { GRAPH :log { [] :votesFor ?card } }"
 types = {card = "iri"}
 
+[updates.claim]
+update = "INSERT DATA { GRAPH :log { ?card :claimedBy ?me } }"
+types = {card = "iri"}
+caller = "me"
+refuse = {"Schon vergeben: «?card»" = "GRAPH :log { ?card :claimedBy ?other }"}
+
 [updates.fail]
 update = "COPY :missing TO :log ; INSERT DATA { GRAPH <urn:triplewire:report:urn:x:secret> { :a :b :c } }"
 '''
@@ -54,7 +60,7 @@ groups = ["board"]
 [anonymous]
 run = ["add", "vote"]
 [clients.blind]
-run = ["add", "move", "fail", "log"]
+run = ["add", "move", "fail", "log", "claim"]
 """
 _numbers = itertools.count()
 
@@ -151,6 +157,17 @@ def test_response_reveals_nothing_of_graphs_that_the_caller_may_not_read(broker,
     assert read_card(broker, card) == ["urn:triplewire:user:client:blind,5"]
 
 
+def test_refusal_has_its_reason_on_every_path_although_the_graph_is_hidden(broker, card):
+    blind = broker.headers("blind")
+    keyed = blind | {"Idempotency-Key": card}
+    assert [run(broker.http, keyed, "claim", card=card).status_code for _ in range(2)] == [200, 200]
+    form = {"run": "claim", "values": json.dumps({"card": card})}
+    bodies = [run(broker.http, blind, "claim", card=card).json() for _ in range(2)]
+    bodies += [broker.http.post(path, data=form, headers=blind).json() for path in ("/update", "/update", "/sparql")]
+    bodies += broker.http.post("/update", json={"updates": [form]}, headers=blind).json()["outcomes"]
+    assert bodies == [{"error": "refused", "status_code": 409, "error_description": "Schon vergeben: «?card»"}] * 6
+
+
 def test_validation_refuses_a_call_and_names_the_readable_violation(broker, card):
     ann = broker.headers("ann")
     run(broker.http, ann, "add", card=card)
@@ -202,6 +219,9 @@ def test_follower_forwards_a_call_with_its_rights_and_its_key(tmp_path, card):
             assert (first["receipt"]["added"], repeated["receipt"]["added"], repeated["replayed"]) == (2, 2, True)
             assert run(follower.http, ann, "move", card=card, to=3).json()["quads"] == {"added": 1, "removed": 1}
             assert read_card(follower, card) == ["urn:triplewire:user:client:ann@https%3A%2F%2Ffollower.example,3"]
+            blind = follower.headers("blind")
+            assert run(follower.http, blind, "claim", card=card).status_code == 200
+            assert "vergeben" in run(follower.http, blind, "claim", card=card).json()["error_description"]
             assert "secret" not in run(follower.http, follower.headers("blind"), "fail").text
         assert httpx.post(f"{leader.http}/query", data={"query": "ASK { GRAPH ?g { ?s ?p 3 } }"}).json()["boolean"]
     finally:

@@ -100,7 +100,9 @@ function serializeRdfJsTerm(term) {
 
 /** Write the values of a named update as a JSON object. The broker gives each its declared type. */
 export function encodeValues(values) {
-  return JSON.stringify(Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toJsonValue(value)])));
+  const toMember = value =>
+    Array.isArray(value) || value instanceof Set ? Array.from(value, toJsonValue) : toJsonValue(value);
+  return JSON.stringify(Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toMember(value)])));
 }
 
 function toJsonValue(value) {

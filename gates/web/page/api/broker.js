@@ -48,10 +48,11 @@ export const sendUpdate = (sparql, parameters = {}, key = undefined) =>
 /** Run a named update of the broker, like `sendUpdate`. */
 export const runNamedUpdate = (name, values, key) => describeUpdate(client.run(name, values, { key }));
 
-/** Return the names of the values that a named update takes. */
+/** Return { variables, optional }: the names of a named update's values, and of those that may be absent. */
 export async function fetchUpdateVariables(name) {
   const url = `${paths.namedUpdates}/${encodeURIComponent(name)}`;
-  return (await fetchJson(url, { headers: authorizationHeader() })).variables;
+  const { variables, optional = [] } = await fetchJson(url, { headers: authorizationHeader() });
+  return { variables, optional };
 }
 
 async function describeUpdate(receipt) {

@@ -56,10 +56,15 @@ export function bindUpdate(sparql, columns, row, selection) {
   return bindTerms(sparql, [...collectRowTerms(names, columns, row, selection)], selection.range);
 }
 
-/** Return the values for a named update, as an object of terms. The broker refuses a call that lacks one. */
-export function selectValues(names, columns, row, selection) {
+/**
+ * Return the values for a named update, as an object of terms. An optional value is null if the row lacks it, or if the
+ * selection is "All". The broker refuses a call that lacks any other value.
+ */
+export function selectValues({ variables, optional }, columns, row, selection) {
+  const hasValue = name => (columns.includes(name) ? row[name] : selection.terms.get(name) !== null);
+  const names = variables.filter(name => !optional.includes(name) || hasValue(name));
   const terms = collectRowTerms(names, columns, row, selection);
-  return Object.fromEntries(names.filter(name => terms.has(name)).map(name => [name, terms.get(name)]));
+  return Object.fromEntries(variables.filter(name => terms.has(name)).map(name => [name, terms.get(name) ?? null]));
 }
 
 /** Return the terms of a row and a selection. Throw if one of `names` is among them, but has no usable value. */

@@ -138,9 +138,9 @@ export class NamedRowAction extends RowAction {
 
   async bind(row) {
     const selectionAtClick = JSON.stringify(this.describe());
-    const names = await fetchUpdateVariables(this.name);
+    const signature = await fetchUpdateVariables(this.name);
     if (JSON.stringify(this.describe()) !== selectionAtClick) throw new Error("The selection has changed meanwhile.");
-    return JSON.stringify(selectValues(names, this.results.variables, row, this.getSelection()));
+    return JSON.stringify(selectValues(signature, this.results.variables, row, this.getSelection()));
   }
 
   send({ text, key }) {
@@ -149,8 +149,9 @@ export class NamedRowAction extends RowAction {
 
   async approve(text, _row, rowValues, isCurrent) {
     const { title, name } = this;
-    const values = JSON.parse(text);
-    const subject = { ...this.describe(), variables: Object.keys(values) };
+    const members = Object.entries(JSON.parse(text));
+    const values = Object.fromEntries(members.filter(([, term]) => term));
+    const subject = { ...this.describe(), variables: members.map(([variable]) => variable) };
     if (isCurrent && isApproved(subject)) return true;
     const { isConfirmed, isRemembered } = await confirmCall({ title, name, values, rowValues, mayRemember: isCurrent });
     if (isRemembered) saveApproval(subject);
