@@ -52,6 +52,19 @@ class QueryTables:
 
 
 @dataclass(frozen=True, slots=True)
+class QuadDump:
+    """All quads of some graphs as N-Quads, which a store can write without evaluating a query."""
+
+    graphs: GraphSet = None
+
+    def restrict_to(self, readable_graphs: GraphSet) -> QuadDump:
+        """Return the dump without the graphs that a client may not read."""
+        if readable_graphs is None:
+            return self
+        return QuadDump(readable_graphs if self.graphs is None else self.graphs & readable_graphs)
+
+
+@dataclass(frozen=True, slots=True)
 class Query:
     """A query operation (SPARQL 1.1 Protocol, 2.1).
 
@@ -60,8 +73,9 @@ class Query:
     added sort columns or `tables`, `original_sparql` is the client's text. A query that `has_own_clock` shares its
     NOW() with no client's subscription (`engine/clock_hold.py`).
 
-    Exports use two further fields. With `ignores_union`, the embedded store reads its own default graph despite
+    Exports use three further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
+    If the query selects the quads of `dump`, the store may return those instead, as the results of a CONSTRUCT.
     """
 
     sparql: str
@@ -72,6 +86,7 @@ class Query:
     has_own_clock: bool = field(default=False, repr=False)
     ignores_union: bool = field(default=False, repr=False)
     is_unlimited: bool = field(default=False, repr=False)
+    dump: QuadDump | None = field(default=None, repr=False)
     tables: QueryTables | None = field(default=None, compare=False, repr=False)
 
 

@@ -19,6 +19,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat
 
 from triplewire.broker.model import QueryForm
+from triplewire.broker.rights import GraphSet
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.serializers import write_results
@@ -26,6 +27,7 @@ from triplewire.broker.wire.serializers import write_results
 from . import wire
 from .backlog import apply_encoded_deltas
 from .dry_run import execute_dry_run
+from .dump import write_dump
 from .memory import AddressSpaceLimit
 from .probes import Probe, run_probes
 from .wire import Frame, FrameChannel
@@ -84,6 +86,8 @@ class ReaderProcessLoop:
             self._run_query_with_cpu_limit(*pickle.loads(payload))  # noqa: S301 - sent by the broker itself
         elif kind == wire.DRY_RUN_UPDATE_FRAME:
             self._dry_run_update(*pickle.loads(payload)[:4])  # noqa: S301 - sent by the broker itself
+        elif kind == wire.DUMP_FRAME:
+            self._dump(*pickle.loads(payload))  # noqa: S301 - sent by the broker itself
         elif kind == wire.PROBE_FRAME:
             self._run_probes(pickle.loads(payload))  # noqa: S301 - sent by the broker itself
         elif kind == wire.APPLY_DELTAS_FRAME:
@@ -128,13 +132,33 @@ class ReaderProcessLoop:
         if not self._is_random_generator_reseeded and contains_any(text, *_RANDOMNESS_KEYWORDS):
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
+
+        def evaluate(store: pyoxigraph.Store) -> None:
+            result = run_translated_query(store, text, options)
+            format_ = writer.negotiate_format(detect_query_form(result))
+            if format_ is not None:
+                write_results(result, writer, format_, options.get("prefixes"))
+                writer.send((wire.END_OF_RESULTS_FRAME, b""))
+
+        self._read_store_with_retries(evaluate, writer)
+
+    def _dump(self, graphs: GraphSet, expected_form: str, expected_format: bytes) -> None:
+        writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
+
+        def dump(store: pyoxigraph.Store) -> None:
+            if writer.negotiate_format(QueryForm.CONSTRUCT) is not None:
+                write_dump(store, graphs, writer)
+                writer.send((wire.END_OF_RESULTS_FRAME, b""))
+
+        self._read_store_with_retries(dump, writer)
+
+    def _read_store_with_retries(
+        self, read: Callable[[pyoxigraph.Store], None], writer: _QueryResultFrameWriter
+    ) -> None:
+        """Call `read`, which writes into `writer`. Retry if the store's files have changed, and send other errors."""
         for attempts_left in reversed(range(self._max_attempts)):
             try:
-                result = run_translated_query(self._ensure_store_open(), text, options)
-                format_ = writer.negotiate_format(detect_query_form(result))
-                if format_ is not None:
-                    write_results(result, writer, format_, options.get("prefixes"))
-                    writer.send((wire.END_OF_RESULTS_FRAME, b""))
+                read(self._ensure_store_open())
                 return
             except MemoryError:
                 raise  # this process may have lost more than this query's results, so it must exit

@@ -49,6 +49,13 @@ class ReaderProcessDiskFullError(StoreError):
     """Raised if a reader process could not write the latest updates to its copy of the store, before any results."""
 
 
+def _encode_query(query: ValidatedQuery, expected_form: str, format_id: bytes) -> Frame:
+    if query.dump is not None:
+        return wire.DUMP_FRAME, pickle.dumps((query.dump.graphs, expected_form, format_id))
+    kind = wire.DRY_RUN_UPDATE_FRAME if query.is_update_dry_run else wire.QUERY_FRAME
+    return kind, pickle.dumps((query.text, query.build_oxigraph_options(), expected_form, format_id, query.max_cpu_s))
+
+
 def _try_choose_result_format(choose_format: ResultFormatChooser, form: QueryForm) -> ResponseFormat | None:
     """Return the result format for a guessed query form, or None if `choose_format` raises.
 
@@ -207,17 +214,8 @@ class ReaderProcess:
         form = query.guess_query_form()
         expected_format = _try_choose_result_format(choose_format, form)
         format_id = encode_result_format(expected_format.oxigraph_format) if expected_format else b""
-        request = pickle.dumps(
-            (
-                query.text,
-                query.build_oxigraph_options(),
-                form.value if expected_format else "",
-                format_id,
-                query.max_cpu_s,
-            )
-        )
-        request_kind = wire.DRY_RUN_UPDATE_FRAME if query.is_update_dry_run else wire.QUERY_FRAME
-        self._send_after_queued_writes((request_kind, request), check_canceled)
+        expected_form = form.value if expected_format else ""
+        self._send_after_queued_writes(_encode_query(query, expected_form, format_id), check_canceled)
         kind, payload = channel.receive(check_canceled)
         self._has_responded_to_query = True
         if kind == wire.UNEXPECTED_QUERY_FORM_FRAME:

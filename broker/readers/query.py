@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeAlias
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.model import QueryForm, VariableValues
+from triplewire.broker.model.queries import QuadDump
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
 from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION
@@ -53,6 +54,7 @@ class ValidatedQuery:
     # Arguments for Oxigraph that override the graphs above.
     oxigraph_dataset_options: Mapping[str, Any] | None = None
     is_update_dry_run: bool = False  # whether `text` is an update for `execute_dry_run`
+    dump: QuadDump | None = None  # what `write_dump` writes, instead of the results of `text`
     oxigraph_translation: TranslatedQuery | None = None  # what `text` was built from
     original_text: str = ""  # the original text, in which errors are located
     incomplete_patterns: Sequence[Probe] = ()  # the patterns of its plan, if some lack figures or have stale ones
@@ -101,6 +103,8 @@ class ValidatedQuery:
 
     def guess_query_form(self) -> QueryForm:
         """Return the form of the query by its first keyword, or SELECT if it has none."""
+        if self.dump is not None:
+            return QueryForm.CONSTRUCT
         form = query_form(self.text) or QueryForm.SELECT
         return QueryForm.CONSTRUCT if form.returns_triples else form
 

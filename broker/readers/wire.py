@@ -8,6 +8,7 @@ To the reader process::
     QUERY                  Pickled: the text, Oxigraph's options, the expected query form ("" for none),
                            the format for that form, and the limit on processor time (0 for none).
     DRY_RUN_UPDATE         Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
+    DUMP                   Like QUERY, with the graphs to dump (dump.py) in place of the text, options and limit.
     PROBE                  Pickled probes (probes.py). The reply is one RESULT_DATA with their pickled results.
     RESULT_FORMAT          Reply to UNEXPECTED_QUERY_FORM: the kind and media type of the result format.
     CANCEL_QUERY           Reply to UNEXPECTED_QUERY_FORM: the results are not wanted.
@@ -46,7 +47,8 @@ Frame: TypeAlias = tuple[int, bytes]
     DRY_RUN_UPDATE_FRAME,
     OPEN_STORE_FRAME,
     PROBE_FRAME,
-) = range(1, 9)
+    DUMP_FRAME,
+) = range(1, 10)
 (
     UNEXPECTED_QUERY_FORM_FRAME,
     EXPECTED_QUERY_FORM_FRAME,

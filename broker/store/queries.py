@@ -17,8 +17,9 @@ import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.model import Bindings, QuadDelta, Query, Row, SnapshotPurpose, VariableValues
+from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm, Row, SnapshotPurpose, VariableValues
 from triplewire.broker.readers.child import detect_query_form
+from triplewire.broker.readers.dump import write_dump
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
@@ -145,11 +146,15 @@ class QueryRunner:
             RequestError: The query is invalid, or exceeds a limit.
             StoreError: Oxigraph failed.
         """
+        dump = None if query.dump is None else query.dump.restrict_to(query.readable_graphs)
         if (pool := self._reader_pool) is not None:
             prober = Prober(partial(pool.run_probes, check_canceled=sink.raise_if_canceled))
 
             def run_in_reader_process(destination: SerializedResultSink) -> None:
-                validated = self._preparer.prepare(query, prober=prober)
+                if dump is None:
+                    validated = self._preparer.prepare(query, prober=prober)
+                else:
+                    validated = ValidatedQuery("", dump=dump)
                 with translate_query_errors(validated):
                     pool.run_query(validated, choose_format, destination, sink.raise_if_canceled)
 
@@ -157,6 +162,12 @@ class QueryRunner:
                 run_in_reader_process(sink)
             else:
                 retry_after_rebuild(run_in_reader_process, sink, disk_store)
+            return
+        # This store can change between the dumps of two graphs, so those are left to the query.
+        if dump is not None and dump.graphs is None:
+            sink.start(QueryForm.CONSTRUCT, choose_format(QueryForm.CONSTRUCT))
+            with translate_query_errors(ValidatedQuery("", dump=dump)):
+                write_dump(self._dataset.store, dump.graphs, sink)
             return
         validated = self._preparer.prepare(query)
         with translate_query_errors(validated):

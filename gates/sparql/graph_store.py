@@ -21,7 +21,7 @@ from uuid import uuid4
 import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
-from triplewire.broker.derived_graphs import DerivedKind
+from triplewire.broker.derived_graphs import DerivedKind, SourceGraph
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
@@ -33,7 +33,8 @@ from triplewire.broker.errors import (
     UnsupportedOperation,
 )
 from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Query
-from triplewire.broker.rights import DEFAULT_GRAPH, Scope
+from triplewire.broker.model.queries import QuadDump
+from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
@@ -105,13 +106,7 @@ class GraphStoreGate:
             elif (selection := request.url_parameters().get_single("export")) is not None:
                 await self._send_export(request, response, selection)
             else:
-                query = Query(
-                    build_all_quads_query(union_default_graph=self._has_union_default_graph),
-                    readable_graphs=request.client_access.rights.readable_graphs,
-                )
-                format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
-                convert = partial(DatasetDumpResponseBody, response_format=format_)
-                await self._send_if_modified(request, response, query, format_, graph=None, convert_tsv=convert)
+                await self._send_dataset(request, response)
         elif request.method == "DELETE":
             if not names_graph:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
@@ -141,6 +136,16 @@ class GraphStoreGate:
         if graph is not None and not await self._scheduler.check_graph_exists(graph):
             raise GraphNotFound(f"there is no graph <{graph:.200}>")
 
+    async def _send_dataset(self, request: HttpRequest, response: HttpResponse) -> None:
+        format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
+        query = Query(
+            build_all_quads_query(union_default_graph=self._has_union_default_graph),
+            readable_graphs=request.client_access.rights.readable_graphs,
+            dump=QuadDump() if format_ is N_QUADS and not self._has_union_default_graph else None,
+        )
+        convert = partial(DatasetDumpResponseBody, response_format=format_)
+        await self._send_if_modified(request, response, query, format_, graph=None, convert_tsv=convert)
+
     async def _send_export(self, request: HttpRequest, response: HttpResponse, selection: str) -> None:
         access = request.client_access
         # Only a remote store has no digests, and it cannot be asked for the default graph apart from the union.
@@ -149,15 +154,21 @@ class GraphStoreGate:
             graph = None if selection == "default" else _validate_iri(selection)
             await self._check_graph_is_readable(request, graph)
             sparql = _build_graph_dump_query(graph, union_default_graph=has_union)
+            dump = QuadDump(frozenset(map(graph_name_for_rights, _list_exported_graphs(graph))))
         else:
             sparql = build_all_quads_query(union_default_graph=has_union)
+            dump = QuadDump()
         # The limits guard against runaway queries. This one ends with the dataset, which an administrator can also
         # get from the journal without limits. A client that stops reading is still cut off by `limits.send_s`.
         is_unlimited = Scope.ADMIN in access.scopes
-        query = Query(
-            sparql, readable_graphs=access.rights.readable_graphs, ignores_union=True, is_unlimited=is_unlimited
-        )
         format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
+        query = Query(
+            sparql,
+            readable_graphs=access.rights.readable_graphs,
+            ignores_union=True,
+            is_unlimited=is_unlimited,
+            dump=dump if format_ is N_QUADS else None,
+        )
         convert = partial(DatasetDumpResponseBody, response_format=format_)
         await self._query_gate.serve_query(request, response, query, convert)
 
@@ -360,11 +371,16 @@ def build_all_quads_query(*, union_default_graph: bool) -> str:
     return _ALL_QUADS_QUERY % (_NOT_IN_NAMED_GRAPH_FILTER if union_default_graph else "")
 
 
+def _list_exported_graphs(graph: str | None) -> tuple[SourceGraph, NamedNode]:
+    """Return a graph and its graph of inferred triples."""
+    source = DefaultGraph() if graph is None else NamedNode(graph)
+    return source, DerivedKind.INFERRED.name_graph(source)
+
+
 def _build_graph_dump_query(graph: str | None, *, union_default_graph: bool) -> str:
     """Return the query that selects the quads of one graph, and of its graph of inferred triples."""
-    source = DefaultGraph() if graph is None else NamedNode(graph)
     patterns = []
-    for name in (source, DerivedKind.INFERRED.name_graph(source)):
+    for name in _list_exported_graphs(graph):
         if isinstance(name, NamedNode):
             patterns.append(f"{{ GRAPH {name} {{ ?s ?p ?o }} BIND({name} AS ?g) }}")
         else:

@@ -32,6 +32,7 @@ from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.media import (
     GRAPH_FORMATS,
     JSON_RESULTS_FORMAT,
+    N_QUADS,
     RESULTS_FORMATS,
     TSV_RESULTS_FORMAT,
     ResponseFormat,
@@ -157,9 +158,10 @@ class QueryGate:
     ) -> None:
         """Evaluate a query and send its results: small ones with a Content-Length, large ones as a stream.
 
-        If `convert_tsv` is given, the results are produced as TSV, and its conversion of them is sent. `build_headers`
-        returns further headers, and is called when the query has taken its snapshot of the dataset. `format_names` are
-        the values of the parameter `format`, by default those in the URL.
+        If `convert_tsv` is given, rows are produced as TSV, and its conversion of them is sent. If the store returns
+        `query.dump` instead, that is sent as it is. `build_headers` returns further headers, and is called when the
+        query has taken its snapshot of the dataset. `format_names` are the values of the parameter `format`, by default
+        those in the URL.
 
         Raises:
             BrokerError: The query failed before the response started.
@@ -170,7 +172,7 @@ class QueryGate:
 
         def choose_format(form: QueryForm) -> ResponseFormat:
             if convert_tsv is not None:
-                return TSV_RESULTS_FORMAT
+                return N_QUADS if form.returns_triples else TSV_RESULTS_FORMAT
             return find_requested_format(format_names, form) or _negotiate_result_format(request.header("accept"), form)
 
         with request.reserve_client_quota("queries"):
@@ -200,7 +202,9 @@ class QueryGate:
             request, self._scheduler.query(query, choose_format, compress=compress)
         )
         try:
-            body = results if convert_tsv is None else convert_tsv(results)
+            body: QueryResponseBody = results
+            if convert_tsv is not None and results.response_format is TSV_RESULTS_FORMAT:
+                body = convert_tsv(results)
             await self._send_results(request, response, body, [*build_headers(), *_VARY_ACCEPT_HEADERS])
         finally:
             results.close()

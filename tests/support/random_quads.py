@@ -7,7 +7,7 @@ from random import Random
 from pyoxigraph import Quad, RdfFormat, parse
 
 GRAPHS = ("", "<http://localhost/g>", "<http://localhost/hidden>", "<http://localhost/g2>", "<http://[::1]/é>")
-_SUBJECTS = ("<http://e/s>", "<http://e/s1>", "<http://e/s/2>", "_:b", "_:b1", "_:b.2", *GRAPHS[1:3])
+_SUBJECTS = ("<http://e/s>", "<http://e/s1>", "<http://e/s/../2>", "_:b", "_:b1", "_:b.2", *GRAPHS[1:3])
 _PREDICATES = ("<http://e/p>", "<http://e/q>", "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>")
 _OBJECTS = (
     *_SUBJECTS,
