@@ -18,6 +18,8 @@ from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
 from triplewire.broker.wire.serializers import PREFIXED_FORMATS, keep_carriage_returns
 
+# The formats for which `find_inexpressible_part` finds nothing.
+LOSSLESS_FORMATS: Final = (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS, RdfFormat.TURTLE, RdfFormat.TRIG)
 # XML 1.0, 2.2 and 2.3, without the colon.
 _NAME_START_CHARACTERS: Final = (
     r"A-Z_a-z\xc0-\xd6\xd8-\xf6\xf8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef"

@@ -14,23 +14,19 @@ from pathlib import Path
 from typing import IO
 
 import click
-from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, parse
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
-from triplewire.broker.derived_graphs import DERIVED_NAME_PREFIXES, is_derived_graph
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile, RdfFileOpener
-from triplewire.broker.rdf_files.chunks import CHUNK_BYTES
+from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rdf_files.compression import compress_by_name
 from triplewire.broker.rdf_files.formats import SUPPORTED_EXTENSIONS, find_format_by_name
-from triplewire.broker.rdf_files.writing import find_inexpressible_part, write_quads
+from triplewire.broker.rdf_files.line_spool import LineSpool
 from triplewire.broker.runtime.files import atomic_writer
 from triplewire.broker.runtime.privacy import find_umask_like, tighten_umask
 from triplewire.broker.values.graph_names import expand_graph_name, is_absolute_iri
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
-from triplewire.broker.wire.dumps import DumpMarkers
 from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.serializers import select_prefixes_for_lines
-from triplewire.clients.sparql import SparqlClient
+from triplewire.broker.wire.serializers import PREFIXED_FORMATS
 
 from .common import (
     CredentialAndTlsOptions,
@@ -40,8 +36,8 @@ from .common import (
     format_count,
     url_option,
 )
+from .export_content import ExportContent
 from .export_sources import Selection, download_quads, has_journal, read_directory
-from .graph_options import resolve_graph_option
 from .help import SectionedCommand, format_examples
 
 _STANDARD_OUTPUT_NAMES = (Path("-"), Path("/dev/stdout"))
@@ -94,23 +90,22 @@ def export(  # noqa: PLR0917 - one for each option
     """
     format_ = _choose_format(file, format_name)
     source = _find_source(url, access, data)
-    prefixes = source.read_prefixes(config_path)
+    needs_prefixes = format_ in PREFIXED_FORMATS or source.url is None
+    prefixes = source.read_prefixes(config_path) if needs_prefixes else {}
     selection = _parse_selection(graph, source, prefixes)
-    with closing(RdfFileOpener()) as opener, ExitStack() as stack:
+    with closing(LineSpool()) as spool, ExitStack() as stack:
         if source.directory is not None:
             stack.enter_context(tighten_umask(find_umask_like(source.directory)))
         output = stack.enter_context(_open_output(file))
-        copy = opener.create_temporary_file("the export", source.read(selection))
-        content = _Content(copy, selection)
+        content = ExportContent(source.read(selection), selection, spool)
         try:
-            used_prefixes = content.scan(prefixes)
-            triple_count = content.check(format_)
+            content.check(format_)
+            with compress_by_name(output, file.name) as compressed:
+                content.write(compressed, format_, prefixes)
         except SyntaxError as error:
             raise click.ClickException(f"the broker's data is not N-Quads: {describe_parse_error(error)}") from error
-        with compress_by_name(output, file.name) as compressed:
-            write_quads(content.read_quads(), compressed, format_, used_prefixes)
     note = f", without {format_count(content.inferred_count, 'inferred triple')}" if content.inferred_count else ""
-    print(f"{format_count(triple_count, 'triple')} exported{note}", file=sys.stderr)
+    print(f"{format_count(content.triple_count, 'triple')} exported{note}", file=sys.stderr)
 
 
 def _choose_format(file: Path, format_name: str | None) -> RdfFormat:
@@ -137,6 +132,8 @@ class _Source:
             from triplewire.broker.server.backup.settings import BackupSettings
 
             return STANDARD_PREFIXES | BackupSettings.load(config_path, (), None).config.sparql.prefixes
+        from triplewire.clients.sparql import SparqlClient  # slow to import, and N-Quads need no prefixes
+
         settings = self.access.apply_tls_options()
         with SparqlClient(
             self.url, settings=settings, authorization=self.access.create_token_source(self.url)
@@ -166,6 +163,8 @@ def _parse_selection(name: str | None, source: _Source, prefixes: Mapping[str, s
         return None
     if name == "default":
         return DefaultGraph()
+    from .graph_options import resolve_graph_option  # imports `SparqlClient`, see `read_prefixes`
+
     if source.url is None and (expanded := expand_graph_name(name, prefixes)) != name:
         name = f"<{expanded}>"
     iri = resolve_graph_option(name, source.url, source.access)
@@ -184,63 +183,3 @@ def _open_output(file: Path) -> Iterator[IO[bytes]]:
     else:
         with atomic_writer(file.resolve(), in_user_folder=True) as draft:
             yield draft
-
-
-class _Content:
-    """The quads to export: the asserted ones of the dump `copy`, or of its graph `selection`."""
-
-    def __init__(self, copy: RdfFile, selection: Selection) -> None:
-        self.inferred_count = 0
-        self._copy = copy
-        self._selection = selection
-        self._markers = DumpMarkers()
-
-    def scan(self, prefixes: Mapping[str, str]) -> dict[str, str]:
-        """Find the inferred triples, and return the prefixes that the source uses. Call this first."""
-        used_prefixes: dict[str, str] = {}
-        may_have_markers = False
-        with self._copy.open() as source:
-            while lines := source.read(CHUNK_BYTES) + source.readline():
-                unused_prefixes = {name: iri for name, iri in prefixes.items() if name not in used_prefixes}
-                used_prefixes |= select_prefixes_for_lines(unused_prefixes, lines)
-                may_have_markers |= any(prefix.encode() in lines for prefix in DERIVED_NAME_PREFIXES)
-        if may_have_markers:
-            self._markers = DumpMarkers(self._parse_copy())
-        return used_prefixes
-
-    def check(self, format_: RdfFormat) -> int:
-        """Return the number of quads, or raise `click.ClickException` if a format would lose a part of them."""
-        allows_named_graphs = format_.supports_datasets or self._selection is not None
-        count = 0
-        for quad in self.read_quads():
-            count += 1
-            if not allows_named_graphs and not isinstance(quad.graph_name, DefaultGraph):
-                raise click.ClickException(
-                    f"{format_.name} cannot express named graphs, such as {quad.graph_name}: export TriG or N-Quads, "
-                    "or one graph with --graph IRI or --graph default"
-                )
-            if (part := find_inexpressible_part(quad, format_)) is not None:
-                raise click.ClickException(f"{format_.name} cannot express {part}: export Turtle, TriG or N-Quads")
-        return count
-
-    def read_quads(self) -> Iterator[Quad]:
-        """Iterate over the selected quads, and count the inferred ones, which are left out."""
-        quads = self._parse_copy()
-        selection = self._selection
-        if selection is not None:
-            quads = (quad for quad in quads if quad.graph_name == selection)
-        if self._markers.has_derived_graphs and not is_derived_graph(selection):
-            return self._select_asserted(quads)
-        return quads
-
-    def _select_asserted(self, quads: Iterator[Quad]) -> Iterator[Quad]:
-        self.inferred_count = 0
-        for quad in quads:
-            if self._markers.is_inferred(quad):
-                self.inferred_count += 1
-            elif not is_derived_graph(quad.graph_name):
-                yield quad
-
-    def _parse_copy(self) -> Iterator[Quad]:
-        with self._copy.open() as source:
-            yield from parse(source, RdfFormat.N_QUADS, lenient=True)  # the broker has validated the terms

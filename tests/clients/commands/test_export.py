@@ -120,16 +120,26 @@ def test_triple_that_the_format_cannot_express_fails_before_any_output(tmp_path,
 
 def test_response_that_is_cut_off_after_a_whole_line_fails(capsys):
     with closing(StubEndpoint()) as stub:
-        responses = [(404, "text/plain", ""), (200, "application/n-quads", "<a:s> <a:p> <a:o> .\n")]
-
-        def respond(_):
-            stub.missing = len(responses) % 2
-            return responses.pop(0)
-
-        stub.answer = respond
+        stub.answer = (200, "application/n-quads", "<a:s> <a:p> <a:o> .\n")
+        stub.missing = 1
         assert run("export", "--url", stub.url) == cli.EXIT_UNREACHABLE
-    assert not responses
+    assert stub.asked
     assert not capsys.readouterr().out
+
+
+@pytest.mark.parametrize("rest", ["<a:s> <a:p> <a:", "<html>\n"])
+def test_complete_response_that_is_no_whole_dump_fails(capsys, rest):
+    with closing(StubEndpoint()) as stub:
+        stub.answer = (200, "application/n-quads", f"<a:s> <a:p> <a:o> .\n{rest}")
+        assert run("export", "--url", stub.url) == 1
+    assert not capsys.readouterr().out
+
+
+def test_graph_is_selected_from_the_whole_dump_of_a_broker_that_ignores_the_selection(capsys):
+    with closing(StubEndpoint()) as stub:
+        stub.answer = (200, "application/n-quads", "<a:s> <a:p> <a:g> .\n<a:s> <a:p> <a:o> <a:g> .\n")
+        assert run("export", "--url", stub.url, "--graph=default") == 0
+    assert capsys.readouterr().out == "<a:s> <a:p> <a:g> .\n"
 
 
 def test_union_default_graph_and_limits_on_queries_do_not_change_the_export(tmp_path, capsys):
