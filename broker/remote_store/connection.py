@@ -27,6 +27,7 @@ from triplewire.broker.errors import (
     ValidationFailed,
 )
 from triplewire.broker.outbound.http import create_http_client
+from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.redaction import describe_unreadable_secret, redact_url
 
 log = logging.getLogger("triplewire.broker.endpoint")
@@ -275,9 +276,8 @@ def _parse_retry_delay(response: httpx.Response, body: str) -> float | None:
 
     The default is one second.
     """
-    retry_after = response.headers.get("retry-after")
-    if retry_after is not None:
-        return float(retry_after) if retry_after.isdecimal() else 1.0
+    if "retry-after" in response.headers:
+        return parse_retry_after(response.headers, 1.0)
     if _TRANSACTION_CONFLICT_REGEX.search(body) is not None:
         return 0.1
     return 1.0 if response.status_code == httpx.codes.TOO_MANY_REQUESTS else None

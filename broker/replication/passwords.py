@@ -27,6 +27,7 @@ from triplewire.broker.errors import (
     Unauthorized,
     format_reason,
 )
+from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.rights import hash_token
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.security.claims import parse_scopes
@@ -154,7 +155,7 @@ class LeaderPasswordChecker:
         response = await self._http.post(self._url, json={"credentials": credentials, "address": address})
         if response.status_code == TooManyRequests.status:
             error = TooManyRequests(str(response.json().get("error_description")))
-            error.retry_after_s = int(response.headers.get("retry-after", "1"))
+            error.retry_after_s = round(parse_retry_after(response.headers, 1.0))
             raise error
         if response.is_client_error:
             raise Unauthorized(

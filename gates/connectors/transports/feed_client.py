@@ -13,6 +13,7 @@ import httpx
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, RequestError
+from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.outbound.server_login import read_password
 from triplewire.broker.wire.page_links import find_next_link_in_header
 from triplewire.gates.connectors.conversion.documents import join_pages
@@ -25,7 +26,6 @@ from .http_client import (
     get_origin,
     list_path_secrets,
     list_request_secrets,
-    parse_retry_after,
     redact_secrets,
 )
 
@@ -166,7 +166,7 @@ class FeedClient:
         if status == httpx.codes.NO_CONTENT or (status == httpx.codes.NOT_MODIFIED and is_conditional):
             return None
         if status not in {httpx.codes.OK, httpx.codes.NON_AUTHORITATIVE_INFORMATION}:
-            retry_after_s = parse_retry_after(response.headers.get("retry-after", ""))
+            retry_after_s = parse_retry_after(response.headers)
             reason = f"the status is {status} {httpx.codes.get_reason_phrase(status)}".strip()
             if self._private_headers and get_origin(response.url) != get_origin(self._url):
                 reason += " after a redirect to another origin, which gets neither the login nor the headers"

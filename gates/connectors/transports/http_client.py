@@ -1,10 +1,8 @@
-"""HTTP helpers for webhooks and feeds: creating the client, redacting secrets, and parsing Retry-After."""
+"""HTTP helpers for webhooks and feeds: creating the client, and redacting secrets."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Mapping
-from email.utils import parsedate_to_datetime
 
 import httpx
 
@@ -52,13 +50,3 @@ def redact_secrets(text: str, secrets: Collection[str]) -> str:
     for secret in sorted(secrets, key=len, reverse=True):
         text = text.replace(secret, "***")
     return text
-
-
-def parse_retry_after(header: str) -> float:
-    """Convert a Retry-After header (RFC 9110, 10.2.3) to seconds. Return 0 if it is neither a number nor a date."""
-    if header.isdecimal() and header.isascii():
-        return float(header[:9])
-    try:
-        return max(0.0, parsedate_to_datetime(header).timestamp() - time.time())
-    except (ValueError, OverflowError):
-        return 0.0

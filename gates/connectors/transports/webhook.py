@@ -21,6 +21,7 @@ import httpx
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.redaction import describe_unreadable_secret
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.outputs.body import compile_body_templates
@@ -39,7 +40,6 @@ from .http_client import (
     describe_unreachable,
     list_path_secrets,
     list_request_secrets,
-    parse_retry_after,
     redact_secrets,
 )
 
@@ -161,7 +161,7 @@ class WebhookSink:
             secrets = list_path_secrets(url) + list_request_secrets(url, configured_headers.values())
             excerpt = redact_secrets(text, secrets)[:_MAX_RESPONSE_EXCERPT_CHARACTERS]
             reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
-            retry_after_s = parse_retry_after(response.headers.get("retry-after", ""))
+            retry_after_s = parse_retry_after(response.headers)
             raise self._build_response_error(status, retry_after_s, reason, event)
 
     def _build_response_error(

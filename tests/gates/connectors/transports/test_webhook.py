@@ -14,7 +14,6 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError
-from triplewire.gates.connectors.transports import http_client
 from triplewire.gates.connectors.transports.webhook import WebhookSink, build_signature_headers, read_signing_key
 
 NOW = 1_800_000_000
@@ -72,7 +71,7 @@ async def test_event_attributes_are_sent_as_percent_encoded_headers(server, hook
     ],
 )
 async def test_error_response_is_raised_with_its_retry_after(server, hook, monkeypatch, headers, retry_after_s):
-    monkeypatch.setattr(http_client, "time", SimpleNamespace(time=lambda: NOW))
+    monkeypatch.setattr("triplewire.broker.outbound.retry_after.time", SimpleNamespace(time=lambda: NOW))
     server.answer = lambda _: (503, headers)
     with pytest.raises(EventDeliveryError, match=r"127\.0\.0\.1 answered 503 not now") as raised:
         await hook.send([EVENT])

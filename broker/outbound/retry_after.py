@@ -1,0 +1,19 @@
+"""The header Retry-After (RFC 9110, 10.2.3), with which a server asks a client to wait."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from email.utils import parsedate_to_datetime
+
+
+def parse_retry_after(headers: Mapping[str, str], default_s: float = 0.0) -> float:
+    """Return the seconds that a response asks for, or `default_s` unless it has a number or a date in the future."""
+    header = headers.get("retry-after", "")
+    if header.isdecimal() and header.isascii():
+        return float(header[:9])
+    try:
+        delay_s = parsedate_to_datetime(header).timestamp() - time.time()
+    except (ValueError, OverflowError):
+        return default_s
+    return delay_s if delay_s > 0 else default_s
