@@ -14,7 +14,8 @@ class ClientSettings:
 
     Attributes:
         timeout_s: The time limit for one request, one attempt to connect, or a subscription's initial results.
-        retries: How often to retry a request that the broker was too busy for (429 or 503).
+        retries: How often to retry a request that the broker was too busy for (429 or 503), or a read after a proxy's
+            502 or 504.
         retry_after_max_s: The longest delay that a broker's Retry-After header can impose.
         reconnect: Whether to reopen a lost WebSocket and resume its subscriptions.
         backoff_first_s: The shortest delay between two attempts to connect.

@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import TypeVar
 
 from triplewire.broker.errors import BrokerRefused, ClientError
-from triplewire.clients.protocol.flows import SERVER_BUSY_HTTP_STATUSES, ConnectFailed, HttpFlow
+from triplewire.clients.protocol.failures import classify_failure
+from triplewire.clients.protocol.flows import ConnectFailed, HttpFlow
 from triplewire.clients.settings import ClientSettings
 
 T = TypeVar("T")
@@ -24,7 +25,7 @@ def make_impatient(settings: ClientSettings) -> ClientSettings:
 
 def is_temporary(error: ClientError) -> bool:
     """Return whether an error says nothing about the request, because the server is unreachable, busy or broken."""
-    return not isinstance(error, BrokerRefused) or error.status in SERVER_BUSY_HTTP_STATUSES or error.status >= 500
+    return not isinstance(error, BrokerRefused) or classify_failure(error).is_temporary
 
 
 def try_in_turn(

@@ -16,9 +16,10 @@ import secrets
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.errors import ClientError
 from triplewire.broker.wire.address_proof import ADDRESS_KEY_HEADER, ADDRESS_URL_PATH, AddressRole, is_valid_signature
-from triplewire.clients.protocol.flows import SERVER_BUSY_HTTP_STATUSES, HttpFlow, HttpReply, HttpRequestStep
+from triplewire.clients.protocol.failures import classify_failure
+from triplewire.clients.protocol.flows import HttpFlow, HttpReply, HttpRequestStep
 from triplewire.clients.settings import ClientSettings
 
 from .credentials import CredentialsFile, StoredCredentials
@@ -137,8 +138,8 @@ class Logins:
         try:
             reply = yield from request_with_retries(call, settings, f"no token for {self._identity!r} from {url}")
         except ClientError as error:  # other servers and older brokers refuse the request
-            is_busy = isinstance(error, BrokerRefused) and error.status in SERVER_BUSY_HTTP_STATUSES
-            return error if is_busy or isinstance(error, ConnectionLost) else None
+            kind = classify_failure(error)
+            return error if kind.is_deferral or kind.is_unreachable else None
         signatures = _parse_signatures(reply)
         for login in logins if signatures else ():
             key = login.credentials.address_key or (yield from self._fetch_address_key(login.home))

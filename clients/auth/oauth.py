@@ -17,8 +17,8 @@ from urllib.parse import quote_plus, urlencode, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.broker.wire.address_proof import ADDRESS_KEY_HEADER
+from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.protocol.flows import (
-    SERVER_BUSY_HTTP_STATUSES,
     HttpFlow,
     HttpReply,
     HttpRequestStep,
@@ -209,11 +209,11 @@ def request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_
                 raise
             yield SleepStep(backoff.next_delay_s())
         else:
-            if reply.status not in SERVER_BUSY_HTTP_STATUSES or retries >= settings.retries:
-                break
+            if 200 <= reply.status < 300:
+                return reply
+            refusal = parse_error_response(reply)
+            kind = classify_failure(refusal)
+            if not (kind.is_deferral or kind.is_unreachable) or retries >= settings.retries:
+                raise BrokerRefused(refusal.code, refusal.status, f"{error_context}: {refusal.description}")
             yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), settings))
         retries += 1
-    if not 200 <= reply.status < 300:
-        refusal = parse_error_response(reply)
-        raise BrokerRefused(refusal.code, refusal.status, f"{error_context}: {refusal.description}")
-    return reply

@@ -22,13 +22,13 @@ from triplewire.broker.wire.records import (
     ConflictRule,
     UndoRequest,
 )
+from triplewire.clients.protocol.failures import FailureKind, classify_failure
 
 from .common import CredentialAndTlsOptions, broker_options, format_count
 from .help import SectionedCommand, format_examples
 from .journal_requests import JournalEndpoint, journal_path_option
 
 _MAX_ATTEMPTS = 6
-_STATUSES_OF_UNKNOWN_OUTCOME = {502, 503, 504}
 _CHANGES = ("add", "remove", "create_graphs", "drop_graphs")
 _NEWER_HEADINGS = {
     ConflictRule.SKIP: "these newer values stay",
@@ -120,7 +120,9 @@ def _confirm(endpoint: JournalEndpoint, request: UndoRequest) -> dict[str, Any]:
         try:
             return _post(endpoint, request, "replayed", key)
         except (ConnectionLost, BrokerMisbehaved, BrokerRefused) as error:
-            if isinstance(error, BrokerRefused) and error.status not in _STATUSES_OF_UNKNOWN_OUTCOME:
+            kind = classify_failure(error)
+            # A follower also times out if it does not see in time what its leader has applied.
+            if isinstance(error, BrokerRefused) and not (kind.is_outage or kind is FailureKind.TIMED_OUT):
                 raise
             if attempt_count == _MAX_ATTEMPTS:
                 raise ConnectionLost(f"{error}; run the command again to see whether the undo was applied") from error

@@ -25,6 +25,7 @@ from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
+from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.protocol.flows import HttpFlow, SparqlRequestFlows
 from triplewire.clients.protocol.histories import History, PointOptions, list_histories, locate_history, read_points
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
@@ -139,7 +140,7 @@ class AsyncConnection(AsyncClosing):
         self._request_builder = JsapRequestBuilder(broker)
         self._settings = self._request_builder.resolve_settings(settings)
         self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
-        self._flows = SparqlRequestFlows(self._settings, self._authorization)
+        self._flows = SparqlRequestFlows(self._settings, self._authorization, fails_over=True)
         self._driver = AsyncHttpDriver(self._settings, transport=in_process)
         self._create_subscriber: Callable[..., AsyncSubscriber] = (
             AsyncSubscriber if in_process is None else partial(_InProcessSubscriber, in_process)
@@ -218,10 +219,12 @@ class AsyncConnection(AsyncClosing):
         """Run one request of an editor. It is not repeated, but a failure moves the connection to the next broker."""
         self.check_process()
         url = locate_history(self._failover.url_at_current_broker(self._require_query_url()), name)
+        flows = SparqlRequestFlows(self._settings, self._authorization)
         try:
-            return await self._driver.run_flow(create_flow(HistoryEditFlows(self._flows, url)))
-        except ConnectionLost:
-            self._failover.switch_to_next_broker()
+            return await self._driver.run_flow(create_flow(HistoryEditFlows(flows, url)))
+        except ClientError as error:
+            if classify_failure(error).is_unreachable:
+                self._failover.switch_to_next_broker()
             raise
 
     def follow(
@@ -363,11 +366,15 @@ class AsyncConnection(AsyncClosing):
         deadline = time.monotonic() + self._settings.timeout_s
         backoff = create_reconnect_backoff(self._settings)
         while True:
+            current_url = self._failover.url_at_current_broker(url)
             try:
-                flow = create_flow(self._failover.url_at_current_broker(url))
-                return await self._liveness.watch_read(self._driver.run_flow(flow))
-            except ConnectionLost:
-                self._failover.switch_to_next_broker()
+                return await self._liveness.watch_read(self._driver.run_flow(create_flow(current_url)))
+            except ClientError as error:
+                if not classify_failure(error).is_unreachable:
+                    raise
+                # Of several requests that fail together, only the first switches. The next would switch back.
+                if current_url == self._failover.url_at_current_broker(url):
+                    self._failover.switch_to_next_broker()
                 delay_s = backoff.next_delay_s()
                 if time.monotonic() + delay_s >= deadline:
                     raise

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_UPDATES, encode_bundle
 from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome
+from triplewire.clients.protocol.failures import classify_status
 from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, UpdateReceipt
 
 from .outbox import QueuedUpdate, get_update_text
@@ -62,7 +63,8 @@ class UpdateBundler:
                 self._max_count = min(_GROWTH_FACTOR * len(replies), MAX_BUNDLE_UPDATES)
             return
         self._capable_url = None
-        if 400 <= reply.status < 500 and reply.status not in {401, 429}:  # an older broker, or a proxy's rule
+        is_refused = reply.status >= 400 and not classify_status(reply.status).is_temporary
+        if is_refused and reply.status != 401:  # an older broker, or a proxy's rule
             self._paused_until = time.monotonic() + _PAUSE_AFTER_REFUSAL_S
 
     def pop_reply(self, queued: QueuedUpdate) -> HttpReply | None:

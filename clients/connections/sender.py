@@ -29,7 +29,6 @@ from triplewire.broker.model import Update
 from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.protocol.addresses import BrokerFailover
 from triplewire.clients.protocol.delivery import (
-    UNAVAILABLE_HTTP_STATUSES,
     UpdateDeliveryOutcome,
     classify_update_http_status,
     classify_update_response,
@@ -305,7 +304,8 @@ class UpdateOutboxSender:
         if verdict is not UpdateDeliveryOutcome.UNKNOWN:
             self._is_triplewire_broker_by_url[url] = True
             return verdict
-        if url not in self._is_triplewire_broker_by_url and reply.status not in UNAVAILABLE_HTTP_STATUSES:
+        verdict_by_status = classify_update_http_status(reply.status)
+        if url not in self._is_triplewire_broker_by_url and verdict_by_status is not UpdateDeliveryOutcome.UNAVAILABLE:
             query_url = self._find_query_url()
             if query_url:
                 detection = detect_third_party_sparql_server(
@@ -314,9 +314,7 @@ class UpdateOutboxSender:
                 is_other_server = await self._driver.run_flow(detection)
                 if is_other_server:
                     self._is_triplewire_broker_by_url[url] = False
-        return (
-            verdict if self._is_triplewire_broker_by_url.get(url, True) else classify_update_http_status(reply.status)
-        )
+        return verdict if self._is_triplewire_broker_by_url.get(url, True) else verdict_by_status
 
     def _withdraw(self, number: int) -> None:
         self._outbox.remove(number)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
+from triplewire.clients.protocol.failures import classify_failure
 
 # A server's error text can be as long as a web page, so it is truncated.
 _MAX_ERROR_DESCRIPTION_CHARS = 2_000
@@ -36,12 +37,18 @@ def describe_error(error: Exception) -> str | None:
 
 def _describe_broker_refusal(error: BrokerRefused) -> str:
     description = error.description[:_MAX_ERROR_DESCRIPTION_CHARS]
+    kind = classify_failure(error)
     match error.status:
         case 401:
             return f"The broker requires a token, or the given token is invalid: {description} ({error.code}, 401)"
         case 403:
             return f"Not permitted: the token does not allow this. The broker says: {description} ({error.code}, 403)"
-        case 429 | 503:
+        case _ if kind.is_outcome_unknown:
+            return (
+                f"The broker or its store has failed: {description} ({error.code}, {error.status}). An update may "
+                "still have been applied."
+            )
+        case _ if kind.is_deferral:
             return f"The broker is too busy; try again later: {description} ({error.code}, {error.status})"
         case _:
             return f"The broker refused the request: {description} ({error.code}, {error.status})"

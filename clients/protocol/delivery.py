@@ -24,6 +24,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import Query
 from triplewire.broker.wire.named_updates import UNKNOWN_UPDATE_CODE
 
+from .failures import FOREIGN_ERROR_CODE, FailureKind, classify_failure, classify_status
 from .flows import (
     RESULTS_ACCEPT_HEADER,
     HttpFlow,
@@ -34,7 +35,6 @@ from .flows import (
     parse_query_response,
 )
 
-UNAVAILABLE_HTTP_STATUSES = frozenset({429, 502, 503})
 # Errors of the broker that any other update of this client would get as well
 _ACCESS_DENIED_HTTP_STATUSES = frozenset({401, 404, 405})
 _ACCESS_DENIED_ERROR_CODES = frozenset({"insufficient_scope"})
@@ -88,17 +88,18 @@ def classify_update_http_status(status: int) -> UpdateDeliveryOutcome:
     """Return the outcome of an update from its HTTP status, which must be the server's and not a proxy's."""
     if 200 <= status < 300:
         return UpdateDeliveryOutcome.APPLIED
-    if status in UNAVAILABLE_HTTP_STATUSES:
+    kind = classify_status(status)
+    if kind.is_deferral or kind.is_outage:
         return UpdateDeliveryOutcome.UNAVAILABLE
     if status in _ACCESS_DENIED_HTTP_STATUSES:
         return UpdateDeliveryOutcome.DENIED
-    return UpdateDeliveryOutcome.TIMED_OUT if status == 504 else UpdateDeliveryOutcome.REFUSED
+    return UpdateDeliveryOutcome.TIMED_OUT if kind is FailureKind.TIMED_OUT else UpdateDeliveryOutcome.REFUSED
 
 
 def classify_update_send_error(error: Exception) -> UpdateDeliveryOutcome:
     """Return UNAVAILABLE or DENIED for an update that got no response, because of a network or token error."""
     if isinstance(error, BrokerRefused):  # by the token endpoint, or by a proxy in front of it
-        is_final = error.code != "http_error" and error.status < 500 and error.status != 429
+        is_final = error.code != FOREIGN_ERROR_CODE and not classify_failure(error).is_temporary
         return UpdateDeliveryOutcome.DENIED if is_final else UpdateDeliveryOutcome.UNAVAILABLE
     return (
         UpdateDeliveryOutcome.UNAVAILABLE

@@ -23,6 +23,7 @@ from pyoxigraph import RdfFormat, Triple, parse
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
+from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, TRIG, bare_media_type
 from triplewire.broker.wire.named_updates import encode_operation
@@ -31,13 +32,13 @@ from triplewire.broker.wire.subscribe import decode_failure, failure_to_exceptio
 from triplewire.clients.settings import ClientSettings
 
 from .authorization import Authorization, BearerToken, FetchTokenStep, as_token_source, obtain_token
+from .failures import FOREIGN_ERROR_CODE, classify_failure
 
 T = TypeVar("T")
 QueryResults: TypeAlias = Bindings | list[Triple]
 
 # One Accept header serves all four query forms, because only one of the two formats fits any given results.
 RESULTS_ACCEPT_HEADER = f"{JSON_RESULTS_FORMAT.media_type}, {N_TRIPLES.media_type};q=0.9"
-SERVER_BUSY_HTTP_STATUSES = {429, 503}
 _FIRST_RETRY_DELAY_S = 0.5
 _EMPTY_UPDATE = Update("INSERT DATA {}")
 _FORM_MEDIA_TYPE = "application/x-www-form-urlencoded"
@@ -122,10 +123,17 @@ HttpFlow: TypeAlias = Generator[HttpRequestStep | SleepStep | FetchTokenStep, An
 class HttpRequestFlows:
     """A factory of flows (generators without I/O) that send an HTTP request with a token and retry it if safe.
 
-    It holds no connection.
+    It holds no connection. With `fails_over`, the caller itself repeats a read whose broker is unreachable.
     """
 
-    def __init__(self, settings: ClientSettings | None = None, authorization: Authorization | None = None) -> None:
+    def __init__(
+        self,
+        settings: ClientSettings | None = None,
+        authorization: Authorization | None = None,
+        *,
+        fails_over: bool = False,
+    ) -> None:
+        self._fails_over = fails_over
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
 
@@ -143,8 +151,8 @@ class HttpRequestFlows:
     def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
 
-        The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a
-        new token after a 401.
+        The request is retried if the broker is busy, and once with a new token after a 401. A read is also retried if
+        a proxy cannot reach the broker, and once if its connection broke.
         """
         retries, refused_token = 0, None
         backoff = create_retry_backoff(self._settings)
@@ -163,11 +171,17 @@ class HttpRequestFlows:
             if reply.status == 401 and token.text is not None and refused_token is None:
                 refused_token = token.text
                 continue
-            if reply.status not in SERVER_BUSY_HTTP_STATUSES or retries >= self._settings.retries:
+            if reply.status < 400 or retries >= self._settings.retries or not self._may_retry(call, reply):
                 break
             yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
         return reply
+
+    def _may_retry(self, call: HttpRequestStep, reply: HttpReply) -> bool:
+        kind = classify_failure(parse_error_response(reply))
+        if call.is_safe_to_retry and kind.is_unreachable:
+            return not self._fails_over
+        return kind.is_deferral
 
     def _add_headers(self, call: HttpRequestStep, accept: str, token: BearerToken) -> HttpRequestStep:
         headers = {**call.headers, "accept": accept}
@@ -238,10 +252,7 @@ def create_retry_backoff(settings: ClientSettings) -> Backoff:
 
 def retry_delay_s(reply: HttpReply, default_s: float, settings: ClientSettings) -> float:
     """Return the seconds that a response's Retry-After asks for, or else `default_s`, up to `retry_after_max_s`."""
-    retry_after = reply.headers.get("retry-after", "")
-    # Retry-After may also be a date. That is ignored, because it would need both clocks to agree.
-    seconds = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else default_s
-    return min(seconds, settings.retry_after_max_s)
+    return min(parse_retry_after(reply.headers, default_s), settings.retry_after_max_s)
 
 
 def build_query_request(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpRequestStep:
@@ -341,4 +352,4 @@ def parse_error_response(reply: HttpReply) -> BrokerRefused:
         return failure_to_exception(decode_failure({"status_code": reply.status, **document}))
     location = reply.headers.get("location")
     description = f"redirected to {location}" if location else text[:500] or "no reason given"
-    return BrokerRefused("http_error", reply.status, description)
+    return BrokerRefused(FOREIGN_ERROR_CODE, reply.status, description)

@@ -18,10 +18,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
 
-from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.broker.model import QuadCounts, Update
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
+from .failures import classify_failure
 from .flows import ConnectFailed, HttpFlow, Method, SleepStep, SparqlRequestFlows
 
 logger = logging.getLogger("triplewire.clients")
@@ -70,7 +71,7 @@ class RetriedUpdateFlows:
                 timeout_s = first_timeout_s if doubtful_error is None else None
                 return (yield from self._flows.update(url, update, method, timeout_s))
             except ClientError as error:
-                if not _is_outage(error):
+                if not classify_failure(error).is_outage:
                     raise
                 if not isinstance(error, ConnectFailed):
                     doubtful_error = error
@@ -88,7 +89,7 @@ class RetriedUpdateFlows:
         try:
             return (yield from self._flows.probe_keys(url, method))
         except BrokerRefused as error:
-            if _is_outage(error):
+            if classify_failure(error).is_outage:
                 raise
             return False
 
@@ -96,9 +97,3 @@ class RetriedUpdateFlows:
 def _generate_keys() -> Iterator[str]:
     name = uuid.uuid4().hex
     return (f"{name}:{number}" for number in count(1))
-
-
-def _is_outage(error: ClientError) -> bool:
-    if isinstance(error, BrokerRefused):
-        return error.status in {502, 503}
-    return isinstance(error, ConnectionLost)

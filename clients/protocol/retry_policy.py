@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from triplewire.broker.errors import DeadlineExceeded, Forbidden, Overloaded, ShuttingDown, TooManyRequests
+from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import Failure
 from triplewire.clients.live_query import LiveQuery
 
+from .failures import FailureKind, classify_status
+
 _MAX_RETRIES_AFTER_TIMEOUT = 3  # the query itself may be too slow
-# On a WebSocket, these errors have the status 500, as in SEPA.
-_STATUS_BY_CODE = {error.code: error.status for error in (DeadlineExceeded, Overloaded, ShuttingDown, TooManyRequests)}
-_UNAVAILABLE_STATUSES = {502, 503}
 
 
 class SubscribeRetryPolicy:
@@ -29,17 +28,17 @@ class SubscribeRetryPolicy:
 
     def should_retry(self, subscription: LiveQuery, failure: Failure) -> bool:
         """Record an error that has refused or ended a subscription, and return whether it is likely to pass."""
-        status = _STATUS_BY_CODE.get(failure.code, failure.status)
+        kind = classify_status(failure.status, failure.code)
         if not self._should_restore:
             return False
         if failure.code == Forbidden.code:
             return failure.spuid is not None  # the readable graphs have changed
         if not subscription.has_initial_results:
-            return self._is_patient and status in _UNAVAILABLE_STATUSES
-        if status == DeadlineExceeded.status:
+            return self._is_patient and kind.is_outage
+        if kind is FailureKind.TIMED_OUT:
             self._timeout_counts[subscription] += 1
             return self._timeout_counts[subscription] <= _MAX_RETRIES_AFTER_TIMEOUT
-        return status == TooManyRequests.status or status in _UNAVAILABLE_STATUSES
+        return kind.is_deferral or kind.is_outage
 
     def forget(self, subscription: LiveQuery) -> None:
         """Forget the errors of a subscription that has received results, or has ended."""

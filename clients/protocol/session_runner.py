@@ -24,11 +24,12 @@ from collections.abc import Awaitable, Callable, Iterable
 from enum import Enum, auto
 from typing import Any, TypeAlias
 
-from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost, format_reason
+from triplewire.broker.errors import ClientError, ConnectionLost, format_reason
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.callbacks import Callbacks, SubscriptionEnded, SubscriptionEvent, SubscriptionFailed
 from triplewire.clients.live_query import SubscriptionState
 
+from .failures import classify_failure
 from .session import SubscriberSession
 from .websocket import LoginRefused, MessageSocket
 
@@ -277,10 +278,7 @@ class SubscriberSessionRunner:
         try:
             token = source.known(refused) or await source.token_async(refused)
         except ClientError as error:
-            is_temporary = isinstance(error, ConnectionLost) or (
-                isinstance(error, BrokerRefused) and (error.status == 429 or error.status >= 500)
-            )
-            if is_temporary:
+            if classify_failure(error).is_temporary:
                 logger.info("cannot get a token yet: %s", error)
                 self._deadlines_by_timer[_SessionTimerKind.RETRY_TOKEN_FETCH] = (
                     self._monotonic_clock() + self._backoff.next_delay_s()

@@ -24,6 +24,7 @@ from triplewire.broker.outbound.websocket import open_websocket
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
+from .failures import classify_failure
 from .flows import ConnectionSilent, HttpReply, parse_error_response
 from .interruptible_sleep import InterruptibleSleep
 
@@ -174,7 +175,7 @@ async def _find_login_refusal(url: str, error: InvalidStatus, settings: ClientSe
             reply = HttpReply(response.status_code, body=response.content)
     refusal = parse_error_response(reply)
     if refusal.code == "not_admitted":
-        return refusal if refusal.status < 500 and refusal.status != 429 else None
+        return None if classify_failure(refusal).is_temporary else refusal
     # The broker's own demand for a token does not concern a handshake.
     return refusal if refusal.status == 401 and refusal.code != "invalid_request" else None
 

@@ -103,8 +103,7 @@ class StreamConnector:
                 # The server is busy. Honor Retry-After, and add jitter so that consumers do not retry together.
                 failures.append(refusal)
                 should_retry = True
-                if "retry-after" in reply.headers:
-                    retry_after_s = max(retry_after_s, retry_delay_s(reply, 0, self._settings))
+                retry_after_s = max(retry_after_s, retry_delay_s(reply, 0, self._settings))
             if not was_redirected:
                 self._servers.clear_avoided_relays()
             if not (should_retry and self._settings.reconnect):

@@ -20,8 +20,8 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.failures import classify_status
 from triplewire.clients.protocol.flows import (
-    SERVER_BUSY_HTTP_STATUSES,
     HttpReply,
     parse_error_response,
     retry_delay_s,
@@ -244,8 +244,7 @@ class AsyncContinuousPublisher(AsyncClosing):
             await self._wake_publish_and_flush_waiters()
             return
         self._last_connection_error = ConnectionLost(str(parse_error_response(reply)))
-        retry_after_s = retry_delay_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
-        await asyncio.sleep(retry_after_s + self._backoff.next_delay_s())
+        await asyncio.sleep(retry_delay_s(reply, 0, self._settings) + self._backoff.next_delay_s())
 
     async def _send_post_request(self) -> HttpReply | None:
         """Send one POST and return its response, or None if it should be retried immediately with a new token.
@@ -269,7 +268,7 @@ class AsyncContinuousPublisher(AsyncClosing):
         if reply.status == 401 and token.text is not None and refused_token is None:
             self._token_rejected_by_server = token.text
             return None
-        if reply.status < 200 or (300 <= reply.status < 500 and reply.status not in SERVER_BUSY_HTTP_STATUSES):
+        if not (200 <= reply.status < 300 or classify_status(reply.status).is_temporary):
             raise parse_error_response(reply)
         return reply
 

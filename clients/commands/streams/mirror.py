@@ -10,7 +10,7 @@ import click
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.commands.common import report_disconnect, run_until_signal
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.protocol.flows import SERVER_BUSY_HTTP_STATUSES
+from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.settings import create_reconnect_backoff
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
@@ -89,11 +89,7 @@ async def copy_events(
             try:
                 await publisher.publish(*batch)
             except (ConnectionLost, BrokerRefused) as error:
-                if (
-                    isinstance(error, BrokerRefused)
-                    and error.status < 500
-                    and error.status not in SERVER_BUSY_HTTP_STATUSES
-                ):
+                if not classify_failure(error).is_temporary:
                     raise
                 on_lost(error)
                 await asyncio.sleep(backoff.next_delay_s())

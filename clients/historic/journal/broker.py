@@ -22,6 +22,7 @@ from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION, normalize_nqu
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.http import HttpClient, create_http_client
 from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.clients.protocol.failures import classify_status
 from triplewire.clients.settings import ClientSettings
 
 from .origin import (
@@ -35,7 +36,6 @@ from .origin import (
 
 MAX_RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
 IDLE_TIMEOUT_S: Final = 15.0  # The broker sends a heartbeat every second.
-_RETRYABLE_STATUSES: Final = frozenset({429, 500, 502, 503, 504})
 _EPOCH_HEADER = "Triplewire-Epoch"
 _WRITER_VERSION_HEADER = "Triplewire-Writer"
 _GZIP_WBITS: Final = 31
@@ -152,9 +152,8 @@ class HttpJournalSource(ReadableJournalSource):
                     if response.status_code == httpx.codes.GONE:
                         raise JournalGap(f"{self._base_url}: {_read_error_description(response)}: begin a new archive")
                     if not response.is_success:
-                        error_class = (
-                            JournalUnavailable if response.status_code in _RETRYABLE_STATUSES else JournalReadError
-                        )
+                        is_temporary = classify_status(response.status_code).is_temporary
+                        error_class = JournalUnavailable if is_temporary else JournalReadError
                         raise error_class(
                             f"{self._base_url}{path}: {response.status_code} {_read_error_description(response)}"
                         )

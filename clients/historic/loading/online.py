@@ -20,13 +20,14 @@ from itertools import islice
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry, PartFilesError
+from triplewire.clients.protocol.failures import FailureKind, classify_failure
 from triplewire.clients.sparql import SparqlClient
 
 from .chunks import ChunkReader, find_split_index
 from .insert_data import UnloadableLineError, build_insert_updates
 from .resume import START_POSITION, LoadPosition, LoadProgressFile
 from .retention_watch import RetentionWatch
-from .retries import STATUS_TOO_MANY_REQUESTS, LoadInterrupted, is_retryable_status, send_with_retries
+from .retries import LoadInterrupted, send_with_retries
 
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
@@ -352,7 +353,7 @@ class OnlineLoader:
 
     def _record_failure(self, error: ConnectionLost | BrokerRefused) -> None:
         self._broker_may_have_restarted = True
-        if isinstance(error, ConnectionLost) or error.status != STATUS_TOO_MANY_REQUESTS:
+        if classify_failure(error) is not FailureKind.THROTTLED:
             self._retention.record_break()
 
     def _watch_retention(self, *, has_expired_times: bool) -> None:
@@ -376,7 +377,7 @@ class OnlineLoader:
             try:
                 is_present = self._client.ask(_build_ask_any_quad_query(lines, self._settings.target_graph))
             except BrokerRefused as error:
-                if is_retryable_status(error.status):
+                if classify_failure(error).is_temporary:
                     raise
                 is_present = True  # A client without the right to query must assume that the data is present.
             except ConnectionLost:

@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
-
-STATUS_TOO_MANY_REQUESTS: Final = 429
-STATUS_SERVER_ERROR: Final = 500
+from triplewire.clients.protocol.failures import classify_failure
 
 T = TypeVar("T")
 
 
 class LoadInterrupted(ConnectionLost):
     """The broker was unavailable for too long. The progress is saved, and the same command resumes the load."""
-
-
-def is_retryable_status(status: int) -> bool:
-    """Return whether a request that failed with this HTTP status may succeed later."""
-    return status == STATUS_TOO_MANY_REQUESTS or status >= STATUS_SERVER_ERROR
 
 
 def send_with_retries(
@@ -44,7 +37,7 @@ def send_with_retries(
         try:
             return send()
         except (ConnectionLost, BrokerRefused) as error:
-            if isinstance(error, BrokerRefused) and not is_retryable_status(error.status):
+            if not classify_failure(error).is_temporary:
                 raise
             on_failure(error)
             if time.monotonic() >= deadline:

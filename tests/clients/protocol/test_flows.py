@@ -177,7 +177,7 @@ def test_retry_delay_doubles_without_usable_retry_after():
 
     assert flow.send(HttpReply(429)) == SleepStep(0.5)
     flow.send(None)
-    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == SleepStep(1.0)
+    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 1999 23:59:59 GMT"})) == SleepStep(1.0)
 
 
 def test_retry_delay_and_number_of_retries_are_bounded():

@@ -1,5 +1,6 @@
 // The client's public methods. triplewire.d.ts documents them.
 
+import { InterruptibleDelay, computeRetryDelay } from "./backoff.js";
 import { Connection } from "./connection.js";
 import { BrokerError, TokenError, callApplication } from "./errors.js";
 import { fetchHistories, fetchPoints } from "./histories.js";
@@ -24,6 +25,7 @@ export class Triplewire {
   #login;
   #lastLogIn; // { clientId, secret, done } of the last call of `logIn`, unless a token has replaced it
   #timeoutMs;
+  #retryMs;
   #outbox;
   #connection;
   #sharedQueries;
@@ -38,6 +40,7 @@ export class Triplewire {
     this.#http = new Http(url, options.paths, options.fetch);
     this.#login = this.#createLogin(token);
     this.#timeoutMs = timeoutMs;
+    this.#retryMs = retryMs;
     // HTTP and the WebSocket share a network, so each acts on what the other learns.
     const requests = new UpdateRequests(this.#http, { timeoutMs, heartbeatMs }, () => this.#connection.check());
     this.#outbox = new Outbox(requests, retryMs);
@@ -195,9 +198,23 @@ export class Triplewire {
     this.#connection.changeUser(login);
   }
 
-  /** Send a request that only reads. If the broker refuses the token, try once more with a new one. */
+  /** Send a request that only reads. While a proxy cannot reach the broker, repeat it for up to `retryMs`. */
   #request = async (path, headers, options) => {
     const login = this.#login;
+    let deadline;
+    for (let failures = 0; ; failures++) {
+      try {
+        return await this.#readAs(login, path, headers, options);
+      } catch (error) {
+        deadline ??= performance.now() + this.#retryMs;
+        if (performance.now() >= deadline || !(await this.#http.isOutage(error))) throw error;
+      }
+      await new InterruptibleDelay().wait(Math.min(computeRetryDelay(failures), deadline - performance.now()));
+    }
+  };
+
+  /** Send a request that only reads. If the broker refuses the token, try once more with a new one. */
+  async #readAs(login, path, headers, options) {
     const token = await login.getToken();
     try {
       return await this.#http.read(path, token, headers, options, this.#timeoutMs);
@@ -206,5 +223,5 @@ export class Triplewire {
       login.reportRefusal(token);
       return this.#http.read(path, await login.getToken(), headers, options, this.#timeoutMs);
     }
-  };
+  }
 }

@@ -3,6 +3,7 @@
 // The status alone is not enough: over a WebSocket, these errors have the status 500, as in SEPA's protocol.
 const TEMPORARY_CODES = new Set(["too_many_requests", "overloaded", "shutting_down", "timeout", "sparql11_endpoint"]);
 const TEMPORARY_STATUSES = new Set([429, 502, 503, 504]);
+const OWN_GATEWAY_CODES = new Set(["timeout", "sparql11_endpoint"]); // the broker's own 504 and 502
 const LOGIN_REFUSAL_CODES = new Set(["invalid_client", "not_admitted"]);
 
 /** An error response from the broker, or from a proxy in front of it. */
@@ -54,6 +55,12 @@ export class HistoryIncomplete extends BrokerError {
 /** Return whether the same request may succeed later. */
 export const isTemporary = error =>
   error instanceof ConnectionLost || TEMPORARY_STATUSES.has(error.status) || TEMPORARY_CODES.has(error.code);
+
+/** Return whether an HTTP error says that the broker is stopping, or that a proxy cannot reach it. */
+export const isBrokerAway = ({ status, code }) =>
+  status === 503
+    ? ["http_error", "shutting_down"].includes(code)
+    : [502, 504].includes(status) && !OWN_GATEWAY_CODES.has(code);
 
 /** Return whether an error means that the user may not see the rows of a query. */
 export const isAccessRefused = error => [401, 403].includes(error.status) || LOGIN_REFUSAL_CODES.has(error.code);

@@ -1,6 +1,6 @@
 // HTTP requests to the broker.
 
-import { BrokerError, ConnectionLost, ConnectionSilent, isTemporary } from "./errors.js";
+import { BrokerError, ConnectionLost, ConnectionSilent, isBrokerAway, isTemporary } from "./errors.js";
 
 const MAX_POOLED_CONNECTIONS = 6; // that a browser keeps to one server
 const MAX_DRAINING_ROUNDS = 5; // Node's pool has no limit
@@ -11,6 +11,7 @@ const DEFAULT_PATHS = { query: "/query", update: "/update", subscribe: "/subscri
 export class Http {
   #fetch;
   #reads = new Set(); // the controllers of the waiting reads
+  #hasSucceeded = false; // so the broker's CORS rules admit this page
   #draining; // a promise that the pool has no more silent connections
 
   constructor(url, paths, fetch) {
@@ -34,6 +35,7 @@ export class Http {
       ...options,
       headers: { ...headers, ...(token && { Authorization: `Bearer ${token}` }) },
     });
+    this.#hasSucceeded ||= response.ok;
     if (response.ok) return response;
     const body = await response.text();
     const isText = body !== "" && !body.trimStart().startsWith("<");
@@ -70,6 +72,19 @@ export class Http {
     } finally {
       this.#reads.delete(firstAttempt);
     }
+  }
+
+  /** Return whether a request has failed because the broker is stopping, or because its proxy cannot reach it. */
+  async isOutage(error) {
+    if (!(error instanceof ConnectionLost)) return error instanceof BrokerError && isBrokerAway(error);
+    // A proxy's error page has no CORS headers, so to a page of another origin it looks like a network failure. A
+    // request that does not need those headers shows whether a server responds.
+    if (!this.isCrossOrigin || !this.#hasSucceeded || !(error.cause instanceof TypeError)) return false;
+    const check = signal => this.#fetch(`${this.baseUrl}/health`, { mode: "no-cors", cache: "no-store", signal });
+    return limitExchange(CHECK_TIMEOUT_MS, new AbortController(), check).then(
+      () => true,
+      () => false,
+    );
   }
 
   /**
