@@ -2,7 +2,8 @@
 
 An update leaves the outbox when the broker confirms it or refuses it (`clients/protocol/delivery.py`). After any other
 outcome it is sent again with the same idempotency key. There is one exception: if the broker denies the client access,
-callers that wait for their updates get that error instead of waiting forever. Updates from `put` stay queued.
+callers that wait for their updates get that error instead of waiting forever. Updates from `put` stay queued, unless
+the client is a guest whose other updates the broker would accept.
 
 The sender always deals with the oldest update. That update's request may also carry the following ones (`bundling.py`),
 whose responses then wait for their turn. A request whose connection has fallen silent is repeated (`liveness.py`).
@@ -20,6 +21,7 @@ from functools import partial
 
 from triplewire.broker.errors import (
     BrokerMisbehaved,
+    BrokerRefused,
     ClientError,
     ConnectionLost,
     IdempotencyKeyOutOfOrder,
@@ -57,6 +59,7 @@ logger = logging.getLogger("triplewire.clients")
 OUTBOX_FILE_ERROR_RETRY_DELAY_S = 1.0
 # A proxy that delays only real updates looks like silence, so later attempts at the same update get their full time.
 _MAX_SILENCES = 2
+_NO_TOKEN_STATUS_AND_CODE = 401, "invalid_request"
 
 
 class _UpdateWithdrawn(Exception):
@@ -257,10 +260,26 @@ class UpdateOutboxSender:
                 f"the response from {url} is not the broker's: {parse_error_response(reply)}"
             )
         if verdict is not UpdateDeliveryOutcome.APPLIED:
-            return verdict, parse_error_response(reply)
+            refusal = parse_error_response(reply)
+            if await self._is_refused_to_guest(queued, url, refusal):
+                verdict = UpdateDeliveryOutcome.REFUSED
+            return verdict, refusal
         if reply.status == IdempotencyKeyOutOfOrder.status:  # the receipt is gone; no broker has this position
             return verdict, UpdateReceipt(position="")
         return verdict, parse_update_receipt(reply)
+
+    async def _is_refused_to_guest(self, queued: QueuedUpdate, url: str, refusal: BrokerRefused) -> bool:
+        """Return whether this update needs a login, at a broker that takes other updates without one."""
+        if (refusal.status, refusal.code) != _NO_TOKEN_STATUS_AND_CODE:
+            return False
+        # A waiting caller gets the error anyway. A file keeps its updates for a run of the program that has a login.
+        if queued.sequence_number in self._waiting_callers_by_update_number or self._outbox.is_stored_in_file:
+            return False
+        try:
+            await self._driver.run_flow(SparqlRequestFlows(self._settings).probe_keys(url, queued.update.http_method))
+        except ClientError:
+            return False
+        return True
 
     async def _post(self, queued: QueuedUpdate, url: str, *, detects_silence: bool) -> HttpReply:
         """Send the oldest update, if possible in a bundle with the following ones, and return its own response."""

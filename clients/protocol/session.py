@@ -278,6 +278,16 @@ class SubscriberSession:
         self._token_state.set_fetched_token(None)
         return []
 
+    def mark_paused_subscriptions_offline(self) -> None:
+        """Show that subscriptions wait for a new token, unless one is on its way to the broker.
+
+        Tokens expire routinely, so the application does not see a pause that ends within a round trip.
+        """
+        if self._last_token_refusal is not None and not self._token_state.is_renewing:
+            for subscription in self._subscriptions_awaiting_token.values():
+                subscription.error = failure_to_exception(self._last_token_refusal)
+                self.publisher.mark_offline(subscription)
+
     def handle_token_denied(self, error: Exception) -> list[SubscriptionEvent]:
         """Fail every subscription, because no token can be obtained, or the login is refused."""
         for subscription in self._subscriptions_by_alias.values():
@@ -416,10 +426,9 @@ class SubscriberSession:
         return True
 
     def _suspend_until_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
-        subscription.error = failure_to_exception(failure)
-        self.publisher.mark_offline(subscription)
         is_second_error = subscription.wire_alias in self._subscriptions_awaiting_token
         if is_second_error or failure.code == SubscriptionEvaluationFailed.code:  # the broker has dropped it
+            subscription.error = failure_to_exception(failure)
             self._resubscribe_with_new_ids([subscription])
         else:
             self._subscriptions_awaiting_token[subscription.wire_alias] = subscription

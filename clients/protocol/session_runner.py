@@ -240,8 +240,10 @@ class SubscriberSessionRunner:
         try:
             self._session.handle_connected()
             while not self.is_closed:
-                if self._session.needs_token and not self.is_waiting_for_token:
-                    await self._fetch_token()
+                if self._session.needs_token:
+                    if not self.is_waiting_for_token:
+                        await self._fetch_token()
+                    self._session.mark_paused_subscriptions_offline()
                     await self._report_status_changes()
                 await self.send_outgoing_messages()
                 await self._handle_next_message_or_timer(socket)
@@ -276,7 +278,11 @@ class SubscriberSessionRunner:
         source = self._session.token_source
         refused = self._session.refused_token
         try:
-            token = source.known(refused) or await source.token_async(refused)
+            token = source.known(refused)
+            if token is None:  # a request for a token can take long
+                self._session.mark_paused_subscriptions_offline()
+                await self._report_status_changes()
+                token = await source.token_async(refused)
         except ClientError as error:
             if classify_failure(error).is_temporary:
                 logger.info("cannot get a token yet: %s", error)

@@ -113,7 +113,7 @@ export interface Options<Format extends keyof RowFormats = "values"> {
   token?: TokenSource;
   /** What a row holds: JavaScript "values" (the default), exact RDF "terms", or SPARQL's "json". */
   rows?: Format;
-  /** For how many milliseconds an update is retried; 30,000 by default. */
+  /** For how many milliseconds an update is retried, or a query after a proxy's 502, 503 or 504; 30,000 by default. */
   retryMs?: number;
   /** How many milliseconds a query or an update waits for one response; 120,000 by default. */
   timeoutMs?: number;

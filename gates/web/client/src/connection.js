@@ -24,6 +24,7 @@ const MAX_REFUSED_TOKENS = 12;
 // A handshake may have failed for another reason, if its cookies are not those of an HTTP request.
 const MAX_REFUSED_HANDSHAKES = 2;
 const MAX_TIMEOUTS = 3; // of a query that has never had results, and may simply be too slow
+const MAX_UNSEEN_PAUSE_MS = 2000;
 const MIN_RENEWAL_MS = 500;
 const MAX_RENEWAL_MS = 2 ** 31 - 1;
 const EXTENSIONS = { order: true, steps: true, lag: true };
@@ -257,8 +258,16 @@ export class Connection {
 
   #handleRefusedToken(error) {
     this.#login.reportRefusal(this.#token);
-    if (this.#login.canRenew && ++this.#refusedTokens < MAX_REFUSED_TOKENS) this.#reconnectLater(error);
-    else this.#fail(this.#running, error);
+    if (!this.#login.canRenew || ++this.#refusedTokens >= MAX_REFUSED_TOKENS) this.#fail(this.#running, error);
+    else if (this.#refusedTokens === 1 && this.#token) this.#replaceExpiredToken(error);
+    else this.#reconnectLater(error);
+  }
+
+  /** Resume with a new token. Tokens expire routinely, so the application sees `error` only if that takes long. */
+  #replaceExpiredToken(error) {
+    this.#replaceSocket(CLOSE_RESUMABLE);
+    const interrupt = () => changeTogether(this.#inPhase("due"), subscription => subscription.interrupt(error));
+    this.#renewalTimer = setTimeout(interrupt, MAX_UNSEEN_PAUSE_MS); // a new token clears this timer
   }
 
   #handleTokenFailure(cause) {

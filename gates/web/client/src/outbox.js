@@ -15,6 +15,7 @@ import { BrokerError, ConnectionLost, ConnectionSilent, callApplication, isTempo
 import { identifyUser } from "./login.js";
 
 const REFUSAL_CODES = new Set(["overloaded", "not_the_writer", "journal_damaged"]);
+const NO_TOKEN_CODE = "invalid_request";
 const MAX_OUTBOX_CHARS = 64 * 1024 * 1024;
 const MAX_BUNDLE_UPDATES = 50;
 const MAX_BUNDLE_CHARS = 200_000;
@@ -168,8 +169,10 @@ export class Outbox {
         // That code comes from a follower without its leader, but also from a remote store.
         const mayIgnoreKeys = error.code === "sparql11_endpoint" || this.#requests.areKeysIgnored === undefined;
         if (update.mayBeApplied && mayIgnoreKeys) doubtfulError ??= error;
-        const isRetryable = isSent ? this.#mayRetry(error, update.login) : isTemporary(error);
+        const isRetryable = isSent ? this.#mayRetry(error, update) : isTemporary(error);
         if (!isRetryable) {
+          // The token function hears of a guest's refusal too, so that it can ask the user to log in.
+          if (isSent && error.status === 401) this.#replaceToken(update.login, update.tokenText);
           this.#failingSince = undefined;
           throw error;
         }
@@ -187,14 +190,15 @@ export class Outbox {
     this.#failingSince ??= now;
     const remainingMs = this.#getDeadline(update) - now;
     if (remainingMs > 0) return this.#retryDelay.wait(Math.min(computeRetryDelay(failures), remainingMs));
-    this.#gaveUpAt = now;
+    if (error.status !== 401) this.#gaveUpAt = now; // a refused login says nothing about the updates of others
     throw error;
   }
 
-  #mayRetry(error, login) {
+  #mayRetry(error, { login, tokenText }) {
     // A remote store ignores keys, so it would apply a retry again.
     if (this.#requests.areKeysIgnored && isOutcomeUnknown(error)) return false;
-    if (error.status === 401) return login.canRenew;
+    // No later token helps a guest's update, which stays the guest's. A proxy or a host may want new cookies instead.
+    if (error.status === 401) return login.canRenew && (Boolean(tokenText) || error.code !== NO_TOKEN_CODE);
     return isTemporary(error) || (error.status >= 500 && ["http_error", "store_error"].includes(error.code));
   }
 
