@@ -77,8 +77,9 @@ def test_absent_value_matches_nothing(define, where):
     assert deleted == [[], ["2"], ["1", "3"], []]
 
 
-def test_refusal_checks_each_value_of_a_list(define):
-    registry = define(TAG, {"v": "iri*"}, {"unknown": "VALUES ?tag { ?v } FILTER NOT EXISTS { ?tag a :Tag }"})
+@pytest.mark.parametrize("update", [TAG, "INSERT DATA { :s :saved true }"])
+def test_refusal_checks_each_value_of_a_list(define, update):
+    registry = define(update, {"v": "iri*"}, {"unknown": "VALUES ?tag { ?v } FILTER NOT EXISTS { ?tag a :Tag }"})
     assert apply(registry)
     assert apply(registry, ":a a :Tag", v=[":a"])
     with pytest.raises(UpdateRefused):
