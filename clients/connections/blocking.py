@@ -210,7 +210,8 @@ class Connection(Closing):
     ) -> QuadCounts | None:
         """Run a named update of the broker, `[updates.NAME]` in its settings, in order with all other updates.
 
-        The result and the exceptions are those of `update`.
+        The result and the exceptions are those of `update`. If the update refuses the call, `BrokerRefused` has the
+        code `refused`, and the reason as its `description`.
 
         Args:
             name: The name of the update.
