@@ -21,6 +21,7 @@ from .connectors import (
     OutputConfig,
     ServerLogin,
 )
+from .inapplicable_settings import refuse_inapplicable_settings
 from .sections import Config
 from .stream_checks import check_subscription_query_settings
 from .topic_address import TopicAddress
@@ -33,17 +34,6 @@ _HTTP_HEADER_NAME_PATTERN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 91
 _HTTP_HEADER_VALUE_PATTERN = re.compile(r"[!-~]([ -~]*[!-~])?")
 _RESERVED_HTTP_HEADER_PATTERN = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
 _RESERVED_FEED_HEADER_PATTERN = re.compile(r"(?i)content-length|(accept|transfer)-encoding|if-.*|range")
-_TLS_SETTINGS = ("ca", "certificate", "certificate_key")
-_FEED_SETTINGS = ("every_s", "headers", "secret_header", "follow_pages", "before")
-_TOPIC_SETTINGS = (
-    *("retained", "batch", "in_flight", "client_id", "mqtt_version"),
-    *("sasl", "token_url", "token_scope", "sasl_extensions"),
-)
-# The settings that would have no effect on an input of a kind.
-_UNUSED_INPUT_SETTINGS = {
-    FEED: _TOPIC_SETTINGS,
-    POST: ("url", "timeout_s", "max_lag_s", *_TLS_SETTINGS, *_FEED_SETTINGS, *_TOPIC_SETTINGS),
-}
 _SASL_EXTENSION_NAME_PATTERN = re.compile(r"(?!auth$)[A-Za-z]+")  # RFC 7628, 3.1
 _SASL_EXTENSION_VALUE_PATTERN = re.compile(r"[ -~]+")
 _MQTT_TOPIC_FILTER_PATTERN = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
@@ -112,16 +102,11 @@ def _check_output(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}: message_bytes, waiting_bytes and timeout_s must be more than 0")
     if output.rejections < 0:
         raise ConfigError(f"{path}.rejections must not be negative")
-    if output.retain and output.kind is not MQTT:
-        raise ConfigError(f"{path}.retain applies only to MQTT")
-    if output.client_id and output.kind is not MQTT:
-        raise ConfigError(f"{path}.client_id applies only to MQTT")
+    refuse_inapplicable_settings(path, output)
     _check_connection(path, output)
     if output.kind is WEBHOOK:
         _check_webhook(path, output)
         return
-    if output.body or output.body_removed or output.headers or output.escape or output.zone:
-        raise ConfigError(f"{path}: body, body_removed, headers, escape and zone apply only to webhooks")
     address = _parse_topic_url(path, output.url, OUTPUT_KINDS)
     if _MQTT_TOPIC_KEY_PLACEHOLDER in address.topic and not (output.kind is MQTT and output.key):
         raise ConfigError(f"{path}.url has {_MQTT_TOPIC_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key")
@@ -185,15 +170,11 @@ def _check_input(path: str, input_: InputConfig) -> None:
     if input_.accept_refused and not input_.receive:
         raise ConfigError(f"{path}.accept_refused applies only to posts, with receive = true")
     _check_input_limits(path, input_)
-    if (kind := input_.kind) is not None:
-        defaults = InputConfig()
-        for name in _UNUSED_INPUT_SETTINGS.get(kind, _FEED_SETTINGS):
-            if getattr(input_, name) != getattr(defaults, name):
-                raise ConfigError(f"{path}.{name} does not apply to an input of {kind.name} messages")
+    refuse_inapplicable_settings(path, input_)
     _check_connection(path, input_)
-    if kind is FEED:
+    if input_.kind is FEED:
         _check_feed(path, input_)
-    elif kind is not POST:
+    elif input_.kind is not POST:
         _check_topic_input(path, input_)
 
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.graph_settings import describe_undeclared_prefixes, expand_stream_graphs
+from triplewire.broker.config.inapplicable_settings import describe_ignored_settings
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.server.parts.configured_queries import check_configured_query
@@ -67,7 +68,12 @@ def check_settings(config: Config) -> CheckedSettings:
             check_store_mode(name, streams)
     check_logins(config, problems)
     problems.raise_if_any()
-    warnings = (*problems.warnings, *describe_undeclared_prefixes(config), *describe_unset_store_modes(streams))
+    warnings = (
+        *problems.warnings,
+        *describe_undeclared_prefixes(config),
+        *describe_ignored_settings(config),
+        *describe_unset_store_modes(streams),
+    )
     return CheckedSettings(config, sections, digests.local, digests.shared, warnings)
 
 

@@ -46,7 +46,7 @@ def test_webhook_mqtt_and_kafka_outputs_are_accepted(url, more):
         ({"url": "mqtt://me:pw@a.example/t"}, "outputs.a.url must not contain a password"),
         ({"url": "kafka://a:99999/t"}, "outputs.a.url has 'a:99999'"),
         ({"retain": "true"}, "outputs.a.retain"),
-        ({"url": "mqtt://a.example/t", "body": "{}"}, "outputs.a: body"),
+        ({"url": "mqtt://a.example/t", "body": "{}"}, "outputs.a.body"),
         ({"content_type": "text/plain"}, "outputs.a.content_type"),
         ({"headers": "Content-Length=1"}, "outputs.a.headers"),
         ({"headers": "Authorization=a\nb"}, "outputs.a.headers.Authorization"),
