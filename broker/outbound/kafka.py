@@ -1,4 +1,4 @@
-"""Open and close aiokafka's clients. This is the only module that uses aiokafka's private attributes."""
+"""Open and close aiokafka's clients, and work around their faults. Only this module uses private attributes."""
 
 from __future__ import annotations
 
@@ -6,12 +6,28 @@ import asyncio
 import contextlib
 import logging
 import random
+import time
 from collections.abc import Awaitable, Collection
-from typing import Any
+from typing import Any, NamedTuple
 
+from aiokafka import AIOKafkaProducer, TopicPartition
+from aiokafka.client import CoordinationType
 from aiokafka.conn import create_conn
-from aiokafka.errors import KafkaConnectionError, KafkaError, SaslAuthenticationFailed
+from aiokafka.consumer.fetcher import PartitionRecords
+from aiokafka.errors import (
+    GroupAuthorizationFailedError,
+    KafkaConnectionError,
+    KafkaError,
+    SaslAuthenticationFailed,
+    TopicAuthorizationFailedError,
+    TransactionalIdAuthorizationFailed,
+    UnknownTopicOrPartitionError,
+    for_code,
+)
 from aiokafka.protocol.admin import SaslAuthenticateRequest
+from aiokafka.protocol.commit import OffsetFetchRequest
+from aiokafka.record.control_record import ABORT_MARKER, ControlRecord
+from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.config.topic_address import TopicAddress
@@ -22,6 +38,42 @@ from .server_login import load_tls_context, read_password
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 _CLOSE_TIMEOUT_S = 2.0
 _MAX_SENDER_TASK_CANCEL_ATTEMPTS = 10
+_MAX_COORDINATOR_WAIT_S = 10.0
+_COORDINATOR_RETRY_DELAY_S = 0.1
+
+
+def _contains_abort_marker(_: object, control_batch: Any) -> bool:
+    """Return whether a control batch aborts a transaction. Compaction can leave such a batch without its record."""
+    record = next(control_batch, None)
+    return record is not None and ControlRecord.parse(record.key) == ABORT_MARKER
+
+
+# aiokafka's own method raises an error for an empty batch, so that no consumer could ever read past it.
+PartitionRecords._contains_abort_marker = _contains_abort_marker  # noqa: SLF001
+
+
+class RequiredAcls(NamedTuple):
+    """The ACLs that a client needs. Kafka's errors name only the kind of resource to which access is denied.
+
+    Attributes:
+        topic_operations: The operations on topics, with the topics' names, such as "Read on the topic rooms".
+    """
+
+    topic_operations: str
+    group_id: str
+    transactional_id: str = ""
+
+    def advise(self, error: BaseException) -> str:
+        """Return a suffix for the description of `error` that names the missing ACL, or an empty string."""
+        if isinstance(error, TopicAuthorizationFailedError):
+            operations = self.topic_operations
+        elif isinstance(error, GroupAuthorizationFailedError):
+            operations = f"Read on the consumer group {self.group_id}"
+        elif isinstance(error, TransactionalIdAuthorizationFailed):
+            operations = f"Write on the transactional ID {self.transactional_id}"
+        else:
+            return ""
+        return f"; Kafka's ACLs must allow {operations}"
 
 
 def client_options(path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0) -> dict[str, Any]:
@@ -62,13 +114,16 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
     return {**options, "security_protocol": f"{sasl_prefix}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
 
 
-def describe_error(error: BaseException) -> str:
-    """Describe a Kafka failure for operators."""
+def describe_error(error: BaseException, acls: RequiredAcls | None = None) -> str:
+    """Describe a Kafka failure for operators. With `acls`, name the ACL that is missing."""
+    while type(error) is KafkaError and error.__cause__ is not None:  # as in "Unexpected error during batch delivery"
+        error = error.__cause__
     if isinstance(error, TimeoutError):
         return "no response in time"
     if isinstance(error, KafkaConnectionError) and "bootstrap" in str(error):  # aiokafka drops the cause
         return "no connection: Kafka is unreachable, refuses the login, or does not match the TLS settings"
-    return f"{error!r:.200}"
+    advice = "" if acls is None else acls.advise(error)
+    return f"{error!r:.200}{advice}"
 
 
 async def raise_connection_failure(address: TopicAddress, options: dict[str, Any]) -> None:
@@ -105,10 +160,52 @@ async def send_to_any_node(consumer: Any, request: Any) -> Any:
     return await client.send(nodes[0], request)
 
 
-async def fetch_committed_offsets(consumer: Any, partitions: Collection[Any]) -> dict[Any, Any]:
-    """Return the `OffsetAndMetadata` of a consumer's group for those of `partitions` that have one."""
-    commits = await consumer._coordinator.fetch_committed_offsets(partitions)  # noqa: SLF001 - for the metadata
-    return {partition: commit for partition, commit in commits.items() if commit.offset >= 0}
+async def fetch_committed_offsets(
+    owner: Any, group_id: str, partitions: Collection[TopicPartition]
+) -> dict[TopicPartition, OffsetAndMetadata]:
+    """Return a consumer group's commits for those of `partitions` that have one.
+
+    `owner` is a started consumer, producer or admin client, whose connections are used. aiokafka's own methods ignore
+    an error of the whole response, so a coordinator that is still loading would seem to have no commits.
+
+    Raises:
+        KafkaError: Kafka refuses the request, or the group's coordinator has been unavailable for some seconds.
+    """
+    client = owner.client if isinstance(owner, AIOKafkaProducer) else owner._client  # noqa: SLF001
+    deadline = time.monotonic() + _MAX_COORDINATOR_WAIT_S
+    while True:
+        try:
+            return await _request_committed_offsets(client, group_id, partitions)
+        except KafkaError as error:
+            if not error.retriable or time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(_COORDINATOR_RETRY_DELAY_S)
+        await client.force_metadata_update()  # the coordinator may be a node that the client does not know yet
+
+
+async def _request_committed_offsets(
+    client: Any, group_id: str, partitions: Collection[TopicPartition]
+) -> dict[TopicPartition, OffsetAndMetadata]:
+    numbers_by_topic: dict[str, list[int]] = {}
+    for topic, number in partitions:
+        numbers_by_topic.setdefault(topic, []).append(number)
+    coordinator = await client.coordinator_lookup(CoordinationType.GROUP, group_id)
+    response = await client.send(coordinator, OffsetFetchRequest(group_id, list(numbers_by_topic.items())))
+    if group_code := getattr(response, "error_code", 0):  # before version 2, each partition has the group's error
+        raise for_code(group_code)(group_id)
+    commits = {}
+    for topic, results in response.topics:
+        for number, offset, metadata, code in results:
+            if code and code != UnknownTopicOrPartitionError.errno:
+                raise for_code(code)(topic)
+            if offset >= 0:
+                commits[TopicPartition(topic, number)] = OffsetAndMetadata(offset, metadata or "")
+    return commits
+
+
+def rejoin_group(consumer: Any) -> None:
+    """Make a started consumer join its group again without leaving it, so that Kafka rebalances the group."""
+    consumer._coordinator.request_rejoin()  # noqa: SLF001 - subscribing again breaks a consumer that has no coordinator
 
 
 async def close_consumer(consumer: Any) -> None:

@@ -128,4 +128,4 @@ def _use_topics(config: JournalConfig) -> Iterator[KafkaJournalTopics]:
     try:
         yield topics
     except (KafkaError, OSError) as error:
-        raise StoreError(f"{topics.address.display_url} can't be used: {describe_error(error)}") from error
+        raise StoreError(f"{topics.address.display_url} can't be used: {describe_error(error, topics.acls)}") from error

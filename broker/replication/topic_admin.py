@@ -15,7 +15,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
 from triplewire.broker.dataset.shared_journal_queue import MAX_RECORD_BYTES
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
-from triplewire.broker.outbound.kafka import close_admin, raise_connection_failure
+from triplewire.broker.outbound.kafka import close_admin, fetch_committed_offsets, raise_connection_failure
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
 log = logging.getLogger("triplewire.broker.replication")
@@ -131,12 +131,10 @@ class TopicAdmin:
         return topics
 
     async def read_group_offset(self) -> tuple[int, str]:
-        """Return the offset and the metadata that the writer last committed for its consumer group."""
+        """Return the offset and the metadata that the writer last committed for its consumer group, or -1 and ""."""
         partition = self._journal_partition
-        offsets = await self._client.list_consumer_group_offsets(partition.topic, partitions=[partition])
-        if partition not in offsets:
-            raise errors.KafkaError(f"the consumer group {partition.topic} is not available")
-        return offsets[partition].offset, offsets[partition].metadata or ""
+        commit = (await fetch_committed_offsets(self._client, partition.topic, [partition])).get(partition)
+        return (-1, "") if commit is None else (commit.offset, commit.metadata)
 
     async def delete_messages_before(self, offsets: dict[TopicPartition, int]) -> None:
         """Delete the messages of each partition that precede its offset."""

@@ -180,9 +180,8 @@ class JournalWriter:
                 await _delete_obsolete_messages(self._topics, manifest, manifest_offset, retained_offset)
             self.snapshot_error = ""
         except (KafkaError, BrokerError, OSError) as error:
-            self.snapshot_error = (
-                f"cannot write a snapshot, or delete the messages that it replaces: {describe_error(error)}"
-            )
+            reason = describe_error(error, self._topics.acls)
+            self.snapshot_error = f"cannot write a snapshot, or delete the messages that it replaces: {reason}"
             await asyncio.sleep(_SNAPSHOT_RETRY_DELAY_S)
 
     def _wait_for_write_in_progress(self) -> None:

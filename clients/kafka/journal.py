@@ -20,7 +20,7 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import JournalFeedParser, decode_and_normalize_record
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.outbound.kafka import client_options, close_consumer
+from triplewire.broker.outbound.kafka import RequiredAcls, client_options, close_consumer
 
 _POLL_TIMEOUT_MS = 1000
 
@@ -70,6 +70,12 @@ class KafkaJournalTopics:
         self.journal_records_partition = TopicPartition(config.topic, 0)
         self.snapshot_chunks_partition = TopicPartition(f"{config.topic}-snapshots", 0)
         self.snapshot_manifests_partition = TopicPartition(f"{config.topic}-snapshots", 1)
+        self.acls = RequiredAcls(
+            f"DescribeConfigs, Read, Write and Delete on the topics {config.topic} and {config.topic}-snapshots, "
+            "and Create if they do not exist",
+            group_id=config.topic,
+            transactional_id=config.topic,
+        )
 
     async def open_consumer(self, isolation_level: str = "read_committed", max_wait_ms: int = 20) -> Any:
         """Start a consumer that never skips messages. End it with `close_consumer`.

@@ -19,6 +19,7 @@ class InputMessage:
         idempotency_key: The key for the message's update, if the source can derive one that is the same each time.
         is_first_delivery: Whether the message is certainly not a redelivery.
         ack_handle: The data that the source needs in order to acknowledge the message.
+        is_tombstone: Whether the message is a Kafka record without a value, which marks its key as deleted.
         partition: The Kafka partition. Messages of different partitions can be redelivered in another order.
         waiting_since: The monotonic time since which the message is known to have been waiting for the input.
     """
@@ -34,6 +35,7 @@ class InputMessage:
     partition: int = 0
     waiting_since: float = field(default_factory=time.monotonic)
     idempotency_key: str = ""
+    is_tombstone: bool = False
 
 
 class Backlog(NamedTuple):

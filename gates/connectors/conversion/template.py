@@ -10,6 +10,7 @@ from itertools import islice, pairwise
 from typing import Any
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.connector_kinds import KAFKA, MQTT
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest, RequestError, RequestTooLarge
 from triplewire.broker.model import ElementOutcome, Update
@@ -89,9 +90,9 @@ class MessageToUpdateConverter:
         """
         config = self._config
         if message.is_mqtt_retained and not config.retained:
-            unwanted = Element(MessagePathContext(message, None, None))
-            unwanted.leave_out(ElementOutcome.SKIPPED, "the message is retained")
-            return ConvertedMessage(message, [unwanted], filters=True)
+            return _skip_message(message, "the message is retained")
+        if self._is_deletion_marker(message) and not self._can_apply_without_body(message):
+            return _skip_message(message, "the message is empty")
         check_size(message.body, config)
         pages, json_error = parse_pages(message.body, config) if self._needs_parsed_json_body else ([None], "")
         if self._find_json_elements is None:
@@ -121,6 +122,19 @@ class MessageToUpdateConverter:
             if [element.values for element in copies] == [element.values for element in kept]:
                 return excerpt
         return message
+
+    def _is_deletion_marker(self, message: InputMessage) -> bool:
+        # MQTT deletes a retained message with an empty one. That can also be a device's fault, so it needs `filters`.
+        config = self._config
+        return message.is_tombstone or (not message.body and config.filters and config.kind in {MQTT, KAFKA})
+
+    def _can_apply_without_body(self, message: InputMessage) -> bool:
+        """Return whether an empty message fills the update, as it does if the update needs only the record's key."""
+        if self._find_json_elements is not None:
+            return False
+        element = Element(MessagePathContext(message, None, None))
+        self._convert_elements([element], "", may_skip=False)
+        return element.outcome is None
 
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
@@ -168,6 +182,13 @@ class MessageToUpdateConverter:
             raise ValueError(f"?{self._time_name}: newest_by needs a time in the years 1 to 9999") from None
         self._year_check.check(time)
         return time
+
+
+def _skip_message(message: InputMessage, reason: str) -> ConvertedMessage:
+    """Return a message that is only counted as skipped, and is not set aside."""
+    element = Element(MessagePathContext(message, None, None))
+    element.leave_out(ElementOutcome.SKIPPED, reason)
+    return ConvertedMessage(message, [element], filters=True)
 
 
 def _has_variable_graph(sparql: str) -> bool:

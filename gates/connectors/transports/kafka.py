@@ -7,13 +7,18 @@ from collections.abc import Sequence
 from typing import Any
 
 from aiokafka import AIOKafkaProducer, TopicPartition
-from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.errors import KafkaError, MessageSizeTooLargeError, RecordListTooLargeError
 from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.outbound.kafka import client_options, close_admin, close_producer
+from triplewire.broker.outbound.kafka import (
+    RequiredAcls,
+    client_options,
+    close_producer,
+    describe_error,
+    fetch_committed_offsets,
+)
 from triplewire.gates.connectors.events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from triplewire.gates.connectors.message import KeyLookup
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError, EventTooLargeError
@@ -50,6 +55,8 @@ class KafkaSink:
         self._max_request_bytes = max(_MIN_PRODUCER_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
         self._client_options = client_options(path, config, address, config.timeout_s)
         self._offset_commit_partition = TopicPartition(address.topic, 0)
+        # Committing an offset needs Read.
+        self._acls = RequiredAcls(f"Write and Read on the topic {address.topic}", transactional_id, transactional_id)
         self._producer: AIOKafkaProducer | None = None
         self._last_committed_event_id = ""  # read from Kafka on connecting
 
@@ -71,7 +78,7 @@ class KafkaSink:
             await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
-            raise EventDeliveryError(f"{self._address.display_url}: {str(error) or 'no answer in time'}") from error
+            raise EventDeliveryError(f"{self._address.display_url}: {describe_error(error, self._acls)}") from error
 
     async def close(self) -> None:
         """Stop the Kafka producer."""
@@ -93,17 +100,9 @@ class KafkaSink:
             max_request_size=self._max_request_bytes,
         )
         await self._producer.start()
-        admin = AIOKafkaAdminClient(**self._client_options)
-        try:
-            await admin.start()
-            offsets = await admin.list_consumer_group_offsets(
-                self._transactional_id, partitions=[self._offset_commit_partition]
-            )
-            self._last_committed_event_id = (
-                offsets[self._offset_commit_partition].metadata if self._offset_commit_partition in offsets else ""
-            )
-        finally:
-            await close_admin(admin)
+        partition = self._offset_commit_partition
+        commits = await fetch_committed_offsets(self._producer, self._transactional_id, [partition])
+        self._last_committed_event_id = commits[partition].metadata if partition in commits else ""
 
     async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[OutputEvent]) -> None:
         """Send events in one transaction.

@@ -22,7 +22,13 @@ from aiokafka.structs import OffsetAndMetadata
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
-from triplewire.broker.outbound.kafka import client_options, close_consumer, fetch_committed_offsets
+from triplewire.broker.outbound.kafka import (
+    RequiredAcls,
+    client_options,
+    close_consumer,
+    describe_error,
+    fetch_committed_offsets,
+)
 from triplewire.broker.outbound.kafka_metadata import TopicMetadata, fetch_topic_metadata
 from triplewire.gates.connectors.message import Backlog, InputMessage, KeyLookup, SourceUnavailable
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
@@ -57,6 +63,7 @@ class KafkaSource:
         self._path = path
         self._address = TopicAddress.parse(config.url)
         self._group_id = state_file.mqtt_or_kafka_client_name
+        self._acls = RequiredAcls(f"Read on the topic {self._address.topic}", self._group_id)
         self._timeout_s = config.timeout_s
         self._client_options = client_options(path, config, self._address, config.timeout_s)
         self._positions = KafkaPositions(path, self._address.topic, state_file, keys)
@@ -193,7 +200,7 @@ class KafkaSource:
 
     async def _fetch_offsets(self, consumer: AIOKafkaConsumer, topic: TopicMetadata) -> dict[int, PartitionOffsets]:
         partitions = [self._to_topic_partition(number) for number in topic.available_partitions]
-        commits = await fetch_committed_offsets(consumer, partitions)
+        commits = await fetch_committed_offsets(consumer, self._group_id, partitions)
         beginnings = await consumer.beginning_offsets(partitions)
         ends = await consumer.end_offsets(partitions)  # last, so that no other offset can be past it
         result = {}
@@ -275,7 +282,7 @@ class KafkaSource:
         return TopicPartition(self._address.topic, number)
 
     def _describe_error(self, error: Exception) -> str:
-        return f"{self._address.display_url}: {str(error) or 'no answer in time'}"
+        return f"{self._address.display_url}: {describe_error(error, self._acls)}"
 
     def _convert_record(self, record: Any) -> InputMessage:
         """Convert a Kafka record to a message.
@@ -297,4 +304,5 @@ class KafkaSource:
             ack_handle=record.offset,
             partition=record.partition,
             waiting_since=self._backlog_tracker.estimate_append_time(age_s, time.monotonic()),
+            is_tombstone=record.value is None,
         )

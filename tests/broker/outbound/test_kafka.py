@@ -1,17 +1,32 @@
-"""Closing aiokafka's clients."""
+"""Closing aiokafka's clients, and the workarounds for their faults."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import struct
 from operator import attrgetter
+from types import SimpleNamespace
 
 import pytest
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.consumer.fetcher import READ_COMMITTED, PartitionRecords
+from aiokafka.consumer.group_coordinator import GroupCoordinator
+from aiokafka.errors import CoordinatorLoadInProgressError, GroupAuthorizationFailedError, TopicAuthorizationFailedError
+from aiokafka.protocol.commit import OffsetFetchResponse_v3
+from aiokafka.record.memory_records import MemoryRecords
 from support.cancellation import assert_closing_can_be_cancelled
 
-from triplewire.broker.outbound.kafka import close_admin, close_consumer, close_producer, close_quietly
+from triplewire.broker.outbound.kafka import (
+    close_admin,
+    close_consumer,
+    close_producer,
+    close_quietly,
+    fetch_committed_offsets,
+)
+
+PARTITION = TopicPartition("t", 0)
 
 
 async def test_cancellation_inside_aiokafka_does_not_cancel_the_caller():
@@ -63,6 +78,7 @@ async def test_cancellation_at_any_step_of_closing_reaches_the_caller(kafka, cli
     [
         (AIOKafkaConsumer, "_fetcher"),
         (AIOKafkaConsumer, "_client.close"),
+        (AIOKafkaConsumer, "_coordinator"),
         (AIOKafkaProducer, "_closed"),
         (AIOKafkaProducer, "_sender.sender_task"),
     ],
@@ -75,3 +91,47 @@ async def test_aiokafka_has_the_private_attributes_that_we_use(client_class, att
         pytest.fail(f"{client_class.__name__}.{attribute} is gone: adapt broker/outbound/kafka.py to this aiokafka")
     finally:
         await client.stop()
+
+
+def test_aiokafka_can_rejoin_a_group():
+    assert callable(GroupCoordinator.request_rejoin)
+
+
+def test_consumer_passes_a_control_batch_without_records():
+    offset, length, version, is_transactional_control_batch, producer_id = 7, 49, 2, 0x30, 1
+    header = (offset, length, 0, version, 0, is_transactional_control_batch, 0, 0, 0, producer_id, 0, -1, 0)
+    batch = MemoryRecords(struct.pack(">qiibIhiqqqhii", *header))
+    records = PartitionRecords(PARTITION, batch, [], offset, None, None, False, READ_COMMITTED)
+    assert (list(records), records.next_fetch_offset) == ([], offset + 1)
+
+
+class ScriptedCoordinator:
+    """The connections of a client whose coordinator gives these responses, each as its topics and its error code."""
+
+    def __init__(self, *responses):
+        self._responses = iter(responses)
+
+    async def coordinator_lookup(self, *_):
+        return 1
+
+    async def force_metadata_update(self):
+        pass
+
+    async def send(self, *_):
+        return OffsetFetchResponse_v3(0, *next(self._responses))
+
+
+async def fetch_offsets_from(*responses):
+    return await fetch_committed_offsets(SimpleNamespace(_client=ScriptedCoordinator(*responses)), "g", [PARTITION])
+
+
+async def test_coordinator_that_is_still_loading_is_asked_again():
+    commits = await fetch_offsets_from(([], CoordinatorLoadInProgressError.errno), ([("t", [(0, 5, "id", 0)])], 0))
+    assert commits == {PARTITION: (5, "id")}
+
+
+async def test_refusal_of_a_group_or_of_a_topic_is_raised_as_such():
+    with pytest.raises(GroupAuthorizationFailedError):
+        await fetch_offsets_from(([], GroupAuthorizationFailedError.errno))
+    with pytest.raises(TopicAuthorizationFailedError):
+        await fetch_offsets_from(([("t", [(0, -1, "", TopicAuthorizationFailedError.errno)])], 0))

@@ -9,6 +9,7 @@ import pytest
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
+from triplewire.broker.model import ElementOutcome
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 from triplewire.gates.connectors.message import InputMessage
 
@@ -94,3 +95,27 @@ def test_unknown_update_or_binding_name_prevents_startup(template):
         template(rom="x")
     with pytest.raises(ConfigError, match=r"inputs\.a\.bindings\.t = '\$payload'"):
         template(t="$payload")
+
+
+def convert_empty_message(scheme, *, is_tombstone, **settings):
+    settings = {"bindings": {"v": "v"}, **settings}
+    config = InputConfig(url=f"{scheme}://127.0.0.1/t", update="INSERT DATA { <urn:s> <urn:p> ?v }", **settings)
+    empty = message("", kafka_record_key="kitchen", is_tombstone=is_tombstone)
+    return MessageToUpdateConverter("inputs.a", config).convert(empty)
+
+
+@pytest.mark.parametrize("settings", [{}, {"each": "rooms"}, {"format": "senml"}])
+@pytest.mark.parametrize(("scheme", "is_tombstone", "filters"), [("kafka", True, False), ("mqtt", False, True)])
+def test_tombstone_or_filtered_empty_message_is_skipped_and_not_set_aside(scheme, is_tombstone, filters, settings):
+    converted = convert_empty_message(scheme, is_tombstone=is_tombstone, filters=filters, **settings)
+    assert (converted.count(ElementOutcome.SKIPPED), converted.dropped, converted.updates) == (1, [], [])
+
+
+@pytest.mark.parametrize(("scheme", "filters"), [("kafka", False), ("mqtt", False), ("http", True)])
+def test_other_empty_message_is_refused(scheme, filters):
+    assert convert_empty_message(scheme, is_tombstone=False, filters=filters).count(ElementOutcome.REFUSED) == 1
+
+
+def test_tombstone_is_applied_if_the_update_needs_only_its_key():
+    (update,) = convert_empty_message("kafka", is_tombstone=True, bindings={"v": "$key"}).updates
+    assert '"kitchen"' in update.sparql
