@@ -4,6 +4,8 @@ All brokers join one consumer group, and the broker that is assigned the journal
 detects failed members and asks a remaining member to assign the partition, which stays with its owner if possible. The
 assignment tells every broker the writer's URL, and the latest record that any member has. The group's offset holds the
 writer's progress. Both reveal a topic that has lost its end (integrity.py).
+
+An elected broker that cannot write resigns (writer_watchdog.py): it asks for a new election, in which it ranks last.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
 from aiokafka.errors import KafkaError
 
-from triplewire.broker.outbound.kafka import close_consumer, describe_error
+from triplewire.broker.outbound.kafka import close_consumer, describe_error, rejoin_group
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
@@ -42,6 +44,11 @@ async def read_writer_progress(admin: TopicAdmin) -> TopicPosition:
     return TopicPosition(int(generation), int(sequence), offset)
 
 
+def _rank_candidacy(candidacy: Mapping[str, Any]) -> tuple[int, int]:
+    """Rank the last writer highest, then the brokers that have never resigned, then the one that resigned first."""
+    return candidacy["writes"] * (candidacy["term"] + 1), -candidacy.get("resigned", 0)
+
+
 class WriterElection:
     """This broker's membership in the election, implemented as an aiokafka partition assignor."""
 
@@ -58,6 +65,7 @@ class WriterElection:
         self._get_position = get_position
         self._is_candidate = asyncio.Event()
         self._term = 0  # number of elections so far
+        self._resigned_term = 0  # the last term in which this broker has resigned
         self._latest_record = (0, 0)  # the generation and the sequence number
         self._stored_position: TopicPosition | None = None
         self._consumer: Any = None
@@ -88,7 +96,7 @@ class WriterElection:
                     backoff.reset()
                     await self._store_progress()
             except Exception as error:  # noqa: BLE001 - reported in /health, and retried
-                self.last_error = f"cannot take part in the election: {describe_error(error)}"
+                self.last_error = f"cannot take part in the election: {describe_error(error, self._topics.acls)}"
                 await self.leave()
             await asyncio.sleep(backoff.next_delay_s())
 
@@ -119,6 +127,14 @@ class WriterElection:
             with contextlib.suppress(KafkaError):  # an election is in progress
                 await self.confirm_still_elected()
 
+    def resign(self) -> None:
+        """Ask for an election that prefers every other broker. This broker stays elected until the result arrives."""
+        if not self.is_elected:
+            return
+        self._resigned_term = self._term
+        if self._consumer is not None:
+            rejoin_group(self._consumer)
+
     async def leave(self) -> None:
         """Leave the consumer group, so that the other brokers can elect a writer immediately."""
         with contextlib.suppress(TimeoutError):
@@ -136,18 +152,16 @@ class WriterElection:
         candidacy = {
             "url": self.own_url,
             "term": self._term,
-            "writes": self.is_elected,
+            "writes": self.is_elected and self._resigned_term != self._term,
+            "resigned": self._resigned_term,
             "record": max((position.generation, position.sequence), self._latest_record),
         }
         return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(candidacy).encode())
 
     def assign(self, _: object, members: Mapping[str, Any]) -> dict[str, Any]:
-        """Elect the writer by assigning the journal's Kafka partition: the last writer if present, else any member."""
+        """Elect the writer by assigning the journal's Kafka partition to the member with the highest rank."""
         candidacies = {member: json.loads(metadata.user_data) for member, metadata in members.items()}
-        elected = max(
-            candidacies,
-            key=lambda member: (candidacies[member]["writes"] * (candidacies[member]["term"] + 1), member),
-        )
+        elected = max(candidacies, key=lambda member: (_rank_candidacy(candidacies[member]), member))
         result = {
             "writer": candidacies[elected]["url"],
             "term": max(candidacy["term"] for candidacy in candidacies.values()) + 1,

@@ -7,8 +7,8 @@ other brokers apply the messages from the topic (local_copy.py), and forward the
     writing --not elected, a commit failed, or damage--> rollback --> reading
     reading --the next message is gone, or the journal was republished--> reload --> reading
 
-One task makes these transitions. A second task checks the topics (integrity.py), and a third takes part in the
-election, so that a request that hangs in one of them never delays a rollback.
+One task makes these transitions. Other tasks check the topics (integrity.py), take part in the election, and resign if
+a takeover does not succeed (writer_watchdog.py), so that a request that hangs in one of them never delays the others.
 
 Safety does not depend on the election. A new writer fences its predecessor, commits a mark, and reads the topic up to
 that mark, so it has everything that was ever committed.
@@ -21,7 +21,7 @@ import contextlib
 import logging
 import time
 from collections.abc import AsyncGenerator
-from typing import Any
+from typing import Any, NamedTuple
 
 import httpx
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
@@ -42,11 +42,19 @@ from .integrity import TopicInspector, TopicSurvey, describe_lost_records
 from .local_copy import LocalCopy
 from .shared_writes import ElectedWriterRouter
 from .snapshots import TopicContent
-from .topic import KAFKA_TIMEOUT_S, JournalProducer, JournalRepublished, create_mark, find_offset_before_record
+from .topic import (
+    KAFKA_TIMEOUT_S,
+    JournalProducer,
+    JournalRepublished,
+    TopicPosition,
+    create_mark,
+    find_offset_before_record,
+)
 from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
 from .writer import JournalWriter, publish_new_generation
 from .writer_probe import WriterProbe
 from .writer_role import ElectedWriterRole
+from .writer_watchdog import WriterWatchdog
 
 log = logging.getLogger("triplewire.broker.replication")
 
@@ -59,6 +67,11 @@ _CATCH_UP_POLL_INTERVAL_S = 0.01
 _CHECKS_TO_CONFIRM_DAMAGE = 3
 _MAX_CLOCK_DIFFERENCE_MS = 60_000  # between the time of a record and that of its message
 _RECOVERY_HINT = "run `triplewire journal republish` at a broker that still has the dataset"
+
+
+class _Resignation(NamedTuple):
+    reason: str
+    position: TopicPosition
 
 
 class KafkaReplica:
@@ -90,6 +103,9 @@ class KafkaReplica:
         self._consumer: Any = None
         self._transition_lock = asyncio.Lock()
         self._transition_error = ""
+        self._watchdog = WriterWatchdog(self._resign)
+        self._is_republishing = False
+        self._resignation: _Resignation | None = None
         # The damage that was skipped at the start, that the periodic check has found, and that reading has met.
         self._skipped_damage = self._checked_damage = self._read_damage = ""
 
@@ -109,7 +125,7 @@ class KafkaReplica:
                 content = await self._prepare_and_load_topics()
                 break
             except REFUSALS as error:
-                raise StoreError(f"{url} can't be used: {error}") from error
+                raise StoreError(f"{url} can't be used: {error}{self._topics.acls.advise(error)}") from error
             except JournalTopicDamaged as error:
                 damage_count += 1
                 if damage_count == _CHECKS_TO_CONFIRM_DAMAGE:
@@ -210,7 +226,31 @@ class KafkaReplica:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.election.run())
             tasks.create_task(self._check_topics_periodically())
+            tasks.create_task(self._watch_takeovers())
             tasks.create_task(self._make_transitions())
+
+    async def _watch_takeovers(self) -> None:
+        while True:
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+            # Republishing would discard the updates that another writer accepts meanwhile.
+            is_taking_over = self.election.is_elected and self.writer is None and not self._is_republishing
+            self._watchdog.check(is_taking_over=is_taking_over)
+
+    def _resign(self) -> None:
+        if not self._describe_resignation():
+            log.warning("this broker cannot write, and lets any other broker try")
+        self._resignation = _Resignation(self.last_error or "Kafka confirms no commit", self.copy.position)
+        self.election.resign()
+
+    def _describe_resignation(self) -> str:
+        """Say why this broker has resigned, unless it has seen a commit since. Each takeover commits a mark."""
+        if self._resignation is None:
+            return ""
+        reason, then = self._resignation
+        now = self.copy.position
+        if (now.generation, now.last_offset) != (then.generation, then.last_offset):
+            return ""
+        return f"this broker could not write, and has seen no other broker write since: {reason}"
 
     async def _make_transitions(self) -> None:
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
@@ -234,7 +274,10 @@ class KafkaReplica:
     async def _take_step(self) -> None:
         if (writer := self.writer) is not None:
             if writer.ended.is_set() or not self.election.is_elected or self.damage or self.copy.needs_reload:
+                has_failed = writer.ended.is_set() and self.election.is_elected
                 await self._step_down(writer)
+                if has_failed:
+                    self._watchdog.record_failed_term()
                 return
             await writer.run_due_work(self._survey)
             with contextlib.suppress(TimeoutError):
@@ -293,6 +336,7 @@ class KafkaReplica:
         loop = asyncio.get_running_loop()
         copy.journal_queue.wait_for_commit = lambda: asyncio.run_coroutine_threadsafe(writer.commit(), loop).result()
         copy.journal_queue.take_writer_role(copy.progress.last_applied_record_time_ms)
+        self._resignation = None
         self.writer_role.start_term()
         log.info("this broker is the writer, starting at record %d", copy.position.sequence + 1)
 
@@ -373,6 +417,7 @@ class KafkaReplica:
             Overloaded: Kafka is unavailable or refuses.
         """
         async with self._transition_lock:
+            self._is_republishing = True
             try:
                 async with TopicAdmin.connect(self._topics) as admin:
                     if not force:
@@ -387,6 +432,8 @@ class KafkaReplica:
                 await publish_new_generation(self._topics, self.copy, survey)
             except (KafkaError, OSError) as error:
                 raise Overloaded(f"cannot republish the dataset: {describe_error(error)}") from error
+            finally:
+                self._is_republishing = False
             self._skipped_damage = self._checked_damage = self._read_damage = ""
             warn_about_weak_replication([survey.journal_topic, survey.snapshot_topic])
             log.warning("republished the dataset up to record %d", self.copy.position.sequence)
@@ -432,7 +479,7 @@ class KafkaReplica:
     def health_problems(self) -> dict[str, str]:
         """Return a description of each current problem, by its name in the health report."""
         topics = self._survey.journal_topic, self._survey.snapshot_topic
-        error = self._transition_error or self.election.last_error
+        error = self._transition_error or self.election.last_error or self._describe_resignation()
         kafka_problem = self.damage or (f"{self.display_url}: {error}" if error else "")
         problems = {
             "updates": kafka_problem or self.writer_probe.describe_problem(),
@@ -443,7 +490,7 @@ class KafkaReplica:
 
     def _report_failure(self, error: Exception) -> str:
         is_bug = not isinstance(error, KafkaError | BrokerError | OSError)
-        self._report_error(describe_error(error), error if is_bug else None)
+        self._report_error(describe_error(error, self._topics.acls), error if is_bug else None)
         return self.last_error
 
     def _report_error(self, message: str, bug: Exception | None = None) -> None:

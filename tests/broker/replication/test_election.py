@@ -46,3 +46,15 @@ def test_members_learn_the_latest_record_of_the_newest_generation():
     members = {"a": candidate("a", 0, 90), "b": candidate("b", 1, 7), "c": candidate("c", 1, 5)}
     elect(members)
     assert members["c"].known_sequence == 7
+
+
+def test_brokers_that_resign_take_turns_and_a_single_one_is_elected_again():
+    members = {name: candidate(name) for name in "abc"}
+    writers = elect(members)
+    for _ in range(5):
+        members[writers[-1]].resign()
+        writers += elect(members)
+    assert writers == [*"cbacba"]
+    assert elect(members) == ["a"]
+    members["a"].resign()
+    assert elect({"a": members["a"]}) == ["a"]

@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler
 
+import httpx
 import jwt
 import pytest
 from aiokafka.cluster import ClusterMetadata
@@ -18,10 +19,10 @@ from aiokafka.protocol.admin import CreateAclsRequest, DescribeAclsRequest
 from support.certificates import LocalAuthority
 from support.following import dataset, following, update
 from support.kafka import RunningKafka, require_kafka_jars
-from support.kafka_topics import administer, create_journal_topics
+from support.kafka_topics import administer, consume, create_journal_topics, create_topic, produce
 from support.quiet_server import QuietServer
 from support.requirements import program
-from support.running import free_port
+from support.running import RunningBroker, free_port
 from support.sharing import send_update
 from support.waiting import wait_until
 
@@ -82,7 +83,7 @@ auto.create.topics.enable=false
 create.topic.policy.class.name=Policy
 """
 TOPIC, GROUP, TRANSACTIONAL_ID = 2, 3, 5
-READ, WRITE, DELETE, DESCRIBE_CONFIGS = 3, 4, 6, 10
+READ, WRITE, DELETE, DESCRIBE, DESCRIBE_CONFIGS = 3, 4, 6, 8, 10
 PREFIXED, ALLOW = 4, 3
 
 
@@ -110,12 +111,12 @@ def make_token(user, lifetime_s=3600):
     return jwt.encode({"sub": user, "exp": int(time.time()) + lifetime_s}, None, "none")
 
 
-def allow(sharing, resource, *operations):
+def allow(sharing, resource, *operations, prefix=""):
     async def create_acls(_):
         host, port = sharing.kafka.address.split(":")
         connection = await create_conn(host, int(port))
         for operation in operations:
-            acl = (resource, sharing.topic, PREFIXED, "User:app", "*", operation, ALLOW)
+            acl = (resource, prefix or sharing.topic, PREFIXED, "User:app", "*", operation, ALLOW)
             await connection.send(CreateAclsRequest(*acl))
             # Kafka responds once its controller has the ACL, and enforces the ACL a little later.
             while not (await connection.send(DescribeAclsRequest(*acl))).resources:
@@ -144,11 +145,45 @@ def test_start_names_each_missing_right_and_works_with_the_documented_ones(shari
     allow(sharing, TOPIC, DESCRIBE_CONFIGS)
     assert_start_fails(sharing, "TopicAuthorizationFailed.*cannot create")
     create_journal_topics(kafka, sharing.topic)
-    assert_start_fails(sharing, "TransactionalIdAuthorizationFailed")
+    assert_start_fails(sharing, f"Write on the transactional ID {sharing.topic}")
     allow(sharing, TRANSACTIONAL_ID, WRITE)
-    assert_start_fails(sharing, "GroupAuthorizationFailed")
+    assert_start_fails(sharing, f"Read on the consumer group {sharing.topic}")
     allow(sharing, GROUP, READ)
     update(sharing.start(), "INSERT DATA { :a :p 1 }")
+
+
+def test_connectors_name_each_missing_acl_and_work_with_the_documented_ones(sharing, kafka, ports, tmp_path, request):
+    source, target = f"{sharing.topic}-in", f"{sharing.topic}-out"
+    create_topic(kafka, source, 1)
+    create_topic(kafka, target, 1)
+    produce(kafka, source, [{"value": b'{"n": 42}'}])
+    (tmp_path / "token").write_text(make_token("app"))
+    settings = ["inputs.a.update=INSERT DATA { [] <urn:n> ?n }", "outputs.a.query=SELECT ?n { ?s <urn:n> ?n }"]
+    settings.append("inputs.a.bindings=n=n")
+    for path, topic in (("inputs.a", source), ("outputs.a", target)):
+        url = f"kafka://127.0.0.1:{ports['oauth']}/{topic}"
+        settings += [f"{path}.url={url}", f"{path}.sasl=OAUTHBEARER", f"{path}.secret={tmp_path}/token"]
+    broker = RunningBroker.start(*(f"--set={setting}" for setting in settings))
+    request.addfinalizer(broker.stop)
+
+    def wait_for_advice(section, advice):
+        def read_trouble():
+            return httpx.get(f"{broker.http}/health", timeout=30).json()[section]["of"]["a"]["trouble"]
+
+        wait_until(lambda: advice in read_trouble(), message=read_trouble)
+
+    wait_for_advice("inputs", f"Read on the topic {source}")
+    wait_for_advice("outputs", "Write on the transactional ID triplewire-")
+    allow(sharing, TOPIC, DESCRIBE)
+    allow(sharing, TRANSACTIONAL_ID, WRITE, prefix="triplewire-")
+    wait_for_advice("inputs", "Read on the consumer group triplewire-")
+    wait_for_advice("outputs", "Read on the consumer group triplewire-")
+    allow(sharing, TOPIC, WRITE, prefix=target)
+    allow(sharing, GROUP, READ, prefix="triplewire-")
+    wait_for_advice("inputs", f"Read on the topic {source}")
+    wait_for_advice("outputs", f"Read on the topic {target}")
+    allow(sharing, TOPIC, READ)
+    wait_until(lambda: b'"42"' in b"".join(consume(kafka, target)))
 
 
 def test_sasl_extensions_are_sent_with_the_token(sharing, kafka, ports, tmp_path):
