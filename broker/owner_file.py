@@ -9,6 +9,7 @@ page or another user of the machine.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
@@ -33,9 +34,14 @@ class OwnerFile:
     @classmethod
     def find_running_broker(cls, directory: Path) -> OwnerFile:
         """Return the URL and the key of the broker that runs on `directory`, or raise `ConfigError`."""
-        owner = cls.read(directory)
-        if _is_unlocked(directory):  # The broker was killed, and another one may have its port by now.
+        if _is_unlocked(directory):  # If the broker was killed, another one may have its port by now.
             raise _make_not_running_error(directory)
+        if os.path.exists(directory / "lock") and not os.path.exists(directory / OWNER_FILE_NAME):  # noqa: PTH110
+            raise ConfigError(
+                f"{directory} is in use, but has no {OWNER_FILE_NAME}: its broker is still starting, or its disk is "
+                "full; try again, or use --url"
+            )
+        owner = cls.read(directory)
         return cls.read(Path(owner.key_directory)) if owner.key_directory else owner
 
     @classmethod
@@ -63,6 +69,8 @@ class OwnerFile:
                 self.read(directory)
             except ConfigError:  # It is damaged, or a file of the user with the same name.
                 set_aside(path)
+            else:  # A killed broker has left it. Its space may be all that the disk has.
+                path.unlink()
         content = {name: value for name, value in asdict(self).items() if value or name == "key"}
         write_atomically(path, json.dumps(content).encode(), private=True, sync=False)
         try:

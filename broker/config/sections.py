@@ -125,6 +125,7 @@ class StoreConfig:
     engine: Annotated[str, one_of("memory", "disk")] = "memory"
     flush_s: float = 30.0
     history_directory: str = ""
+    min_free_bytes: int = 1024 * 1024 * 1024
     confirmed_date: str = ""
     query_endpoint: str = ""
     update_endpoint: str = ""

@@ -13,6 +13,7 @@ If the store's folder was deleted or replaced, step 2 rebuilds it from the newes
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import logging
 import os
@@ -146,8 +147,7 @@ class DiskStoreManager:
             store_files.check_free_space(path)
         except OSError as error:
             raise StoreError(f"the store can't be reopened: {error}") from error
-        position = store_files.read_journal_position(self._directory)
-        replay_after = self._sequence_number_before_failure if position is None else position.sequence
+        replay_after = self.read_durable_sequence_number()
         started_at = time.monotonic()
         store = self._store_holder.store = None
         gc.collect()  # the files close when the last reference goes
@@ -171,6 +171,11 @@ class DiskStoreManager:
         store = None  # closes the files
         self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
         raise StoreError(self._reopen_error_message)
+
+    def read_durable_sequence_number(self) -> int:
+        """Return the last record that the store's files certainly have. Reopening them needs all later ones."""
+        position = store_files.read_journal_position(self._directory)
+        return self._sequence_number_before_failure if position is None else position.sequence
 
     def _rebuild(self, path: Path) -> None:
         loss = self._journal.find_loss()
@@ -212,7 +217,7 @@ class DiskStoreManager:
         try:
             self._store_holder.require_store().flush()
             store_files.write_journal_position(self._directory, sequence)
-        except OSError as error:
+        except (OSError, RuntimeError) as error:  # the second if the store is open read-only
             self.needs_reopening = True
             raise store_files.make_store_error("flushing the store failed", error) from error
         self._last_flushed_sequence_number = sequence
@@ -226,13 +231,15 @@ class DiskStoreManager:
         """
         try:
             self._store_holder.require_store().optimize()
-        except OSError as error:
+        except (OSError, RuntimeError) as error:  # the second if the store is open read-only
             self.needs_reopening = True
             raise store_files.make_store_error("compacting the store failed", error) from error
 
     def record_clean_shutdown(self) -> None:
         """Record that the next start can trust the store's files, unless they may hold part of a failed write."""
-        if self._failed_write_delta is None and not self.describe_loss():
+        if self._failed_write_delta is not None or self._last_flushed_sequence_number < 0 or self.describe_loss():
+            return
+        with contextlib.suppress(OSError):  # the next start then treats the stop like a crash
             store_files.write_journal_position(
                 self._directory, self._last_flushed_sequence_number, is_clean_shutdown=True
             )

@@ -15,6 +15,7 @@ import json
 import secrets
 from pathlib import Path
 
+from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.files import write_atomically
 
 _EPOCHS_FILE = "epochs.json"
@@ -25,20 +26,37 @@ class JournalEpochHistory:
     """The history of a journal's openings, or epochs, oldest first.
 
     Each entry has a random ID and the sequence number of the journal's last record when the epoch started.
+
+    Attributes:
+        is_saved: Whether the file has the current epoch. Until then, no record may be appended, because a follower
+            could take it for a record of the previous epoch.
     """
 
     def __init__(self, epoch_starts: list[tuple[str, int]]) -> None:
         assert epoch_starts
         self._epoch_starts = epoch_starts
+        self.is_saved = True
 
     @classmethod
-    def start_new_epoch(cls, directory: Path, last_sequence: int) -> JournalEpochHistory:
-        """Durably record that the journal was opened again after record `last_sequence`, and return the history.
+    def plan_new_epoch(cls, directory: Path, last_sequence: int) -> JournalEpochHistory:
+        """Return the history with a new epoch after record `last_sequence`, which `save` has yet to store."""
+        history = cls(_add_epoch(read_epochs(directory), last_sequence))
+        history.is_saved = False
+        return history
+
+    def save(self, directory: Path) -> None:
+        """Store the history durably, unless that has been done.
 
         Raises:
-            OSError: The file can't be written.
+            StoreError: The file can't be written.
         """
-        return cls(start_epoch_after(directory, read_epochs(directory), last_sequence))
+        if self.is_saved:
+            return
+        try:
+            _write_epochs(directory, self._epoch_starts)
+        except OSError as error:
+            raise StoreError(f"{directory / _EPOCHS_FILE} can't be written: {error.strerror}") from error
+        self.is_saved = True
 
     @property
     def current_epoch_id(self) -> str:
@@ -84,6 +102,14 @@ def start_epoch_after(directory: Path, epochs: list[tuple[str, int]], last_seque
     Raises:
         OSError: The file can't be written.
     """
-    entries = [*epochs, (secrets.token_hex(8), last_sequence)][-_MAX_STORED_EPOCHS:]
-    write_atomically(directory / _EPOCHS_FILE, json.dumps(entries).encode())
+    entries = _add_epoch(epochs, last_sequence)
+    _write_epochs(directory, entries)
     return entries
+
+
+def _add_epoch(epochs: list[tuple[str, int]], last_sequence: int) -> list[tuple[str, int]]:
+    return [*epochs, (secrets.token_hex(8), last_sequence)][-_MAX_STORED_EPOCHS:]
+
+
+def _write_epochs(directory: Path, epochs: list[tuple[str, int]]) -> None:
+    write_atomically(directory / _EPOCHS_FILE, json.dumps(epochs).encode())

@@ -1,4 +1,4 @@
-"""The schedule of a dataset's slow background tasks: recovery, flushes, snapshots, compaction, freeing memory."""
+"""The schedule of a dataset's slow background tasks, such as recovery, pruning, snapshots and compaction."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.model import QuadDelta
 
 from .churn import DeletedQuadTracker
@@ -20,6 +20,7 @@ log = logging.getLogger("triplewire.broker.dataset")
 _TASK_PAUSE_TO_DURATION_RATIO = 4
 _FAILED_TASK_RETRY_DELAY_S = 1.5
 _WRITE_RECOVERY_RETRY_S = 1.0
+_PRUNING_INTERVAL_S = 5.0
 _LARGE_DELTA_MIN_QUAD_COUNT = 50_000
 # This long after a large delta was written, its request has been answered and no other code refers to it.
 _DELAY_BEFORE_FREEING_DELTA_S = 2.0
@@ -58,7 +59,7 @@ class DatasetMaintenance:
         self.stats = MaintenanceStats()
         self.failure_reason_by_task: dict[str, str] = {}
         self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = self._next_write_recovery_at = 0.0
-        self._last_write_at = 0.0
+        self._next_pruning_at = self._last_write_at = 0.0
         self._quads_to_free: list[object] = []
         self._free_quads_at = 0.0
 
@@ -112,6 +113,7 @@ class DatasetMaintenance:
         return persistence is not None and (
             (persistence.has_write_failure and now >= self._next_write_recovery_at)
             or (persistence.disk_store_manager is not None and now >= self._next_flush_at)
+            or now >= self._next_pruning_at
             or persistence.storage.journal.is_snapshot_due()
         )
 
@@ -132,6 +134,10 @@ class DatasetMaintenance:
 
     def _run_due_disk_tasks(self, persistence: DurableWriter, now: float) -> None:
         storage = persistence.storage
+        if now >= self._next_pruning_at:  # first, because the other tasks may need the space
+            if not persistence.is_directory_in_doubt:
+                self._run_task("disk", "pruning the journal", persistence.prune_if_short_of_space)
+            self._next_pruning_at = _compute_next_run_time(now, _PRUNING_INTERVAL_S)
         if persistence.has_write_failure and now >= self._next_write_recovery_at:
             persistence.recover_from_write_failure()
             self._next_write_recovery_at = _compute_next_run_time(now, _WRITE_RECOVERY_RETRY_S)
@@ -160,7 +166,7 @@ class DatasetMaintenance:
             if isinstance(error, StoreError):
                 reason = error.description
             if reason != self.failure_reason_by_task.get(problem_name):
-                is_bug = not isinstance(error, StoreError | OSError)
+                is_bug = not isinstance(error, StoreError | JournalDamaged | OSError)
                 log.log(logging.ERROR, "%s failed: %s", description, reason, exc_info=is_bug)
             self.failure_reason_by_task[problem_name] = reason
             self.stats.failure_count += 1

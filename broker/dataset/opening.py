@@ -3,20 +3,25 @@
 The journal and its snapshots are the source of truth. An in-memory store is filled from them. An on-disk
 store (`DIR/store`) is brought up to date, or rebuilt if it is too old or incomplete. Store files that arrive
 without a journal are trusted as they are, and a snapshot of them is written first.
+
+A broker also starts on a full disk, to answer queries and to prune the journal. Its dataset then begins in the state
+that follows a failed write, and `DurableWriter` recovers it in the usual way.
 """
 
 from __future__ import annotations
 
 import contextlib
+import gc
 import logging
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pyoxigraph
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
-from triplewire.broker.errors import JournalDamaged
+from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.receipts import read_checkpoint_sequence_number
@@ -24,6 +29,7 @@ from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, r
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
+from triplewire.broker.runtime.disk_space import is_out_of_space
 
 from .churn import DeletedQuadTracker
 from .copying import copy_store
@@ -34,6 +40,8 @@ from .persistence import PersistentStorage
 from .quad_count import find_quad_count
 from .shared_journal_queue import SharedJournalQueue
 from .store_files import (
+    has_journal_records,
+    open_read_only,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -44,8 +52,16 @@ from .store_files import (
 log = logging.getLogger("triplewire.broker.dataset")
 
 
-def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: DeletionClock | None = None) -> Dataset:
+def open_dataset(
+    config: StoreConfig,
+    journal_config: JournalConfig,
+    clock: DeletionClock | None = None,
+    *,
+    allows_full_disk: bool = False,
+) -> Dataset:
     """Open the dataset that the settings describe, with every update that was acknowledged before.
+
+    With `allows_full_disk`, a dataset that cannot be written for lack of space is opened all the same.
 
     Raises:
         StoreError: Another process is using the directory, or its files can't be read or written.
@@ -67,8 +83,14 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: Dele
         is_on_disk = config.engine == "disk"
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
         restore_store = _restore_disk_store if is_on_disk else _restore_memory_store
-        store = restore_store(directory, journal, journal_config, clock.read_s())
-        epochs = JournalEpochHistory.start_new_epoch(directory, journal.last_sequence_number)
+        store = None
+        with _collect_lack_of_space(is_allowed=allows_full_disk and is_on_disk) as store_errors:
+            store = restore_store(directory, journal, journal_config, clock.read_s())
+        if store is None:
+            store = _open_disk_store_read_only(directory, journal, store_errors[0])
+        epochs = JournalEpochHistory.plan_new_epoch(directory, journal.last_sequence_number)
+        with _collect_lack_of_space(is_allowed=allows_full_disk):
+            epochs.save(directory)
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
         quad_count = find_quad_count(journal, continued_epoch_id) if is_on_disk and is_state_certain else None
         if quad_count is None:
@@ -87,12 +109,25 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: Dele
         else "",
     )
     flush_s = config.flush_s if is_on_disk else None
-    return Dataset(
-        store,
-        DeletedQuadTracker(quad_count),
-        PersistentStorage(directory, journal, epochs, journal_config, flush_s, continued_epoch_id),
-        deletion_clock=clock,
+    storage = PersistentStorage(
+        directory, journal, epochs, journal_config, flush_s, continued_epoch_id, config.min_free_bytes
     )
+    dataset = Dataset(store, DeletedQuadTracker(quad_count), storage, deletion_clock=clock)
+    if dataset.disk_store_manager is not None:
+        dataset.disk_store_manager.needs_reopening = bool(store_errors)
+    return dataset
+
+
+@contextlib.contextmanager
+def _collect_lack_of_space(*, is_allowed: bool) -> Iterator[list[str]]:
+    """Suppress an error from a full disk if that `is_allowed`, and add its message to the provided list."""
+    messages: list[str] = []
+    try:
+        yield messages
+    except (StoreError, OSError) as error:
+        if not (is_allowed and is_out_of_space(error)):
+            raise
+        messages.append(str(error))
 
 
 def describe_missing_journal(directory: Path) -> str:
@@ -173,6 +208,22 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, now)
+    return store
+
+
+def _open_disk_store_read_only(directory: Path, journal: Journal, write_error: str) -> pyoxigraph.Store:
+    """Open an on-disk store that cannot be written. Raise `StoreError` unless it has every record of the journal."""
+    gc.collect()  # the files of the failed attempt close when the last reference goes
+    position = read_journal_position(directory)
+    if position is None or not journal.first_sequence_number - 1 <= position.sequence <= journal.last_sequence_number:
+        raise StoreError(write_error)
+    store = open_read_only(directory / "store")
+    with JournalReader(directory, position.sequence) as reader:
+        if store is None or not has_journal_records(store, reader):
+            raise StoreError(write_error)
+    if not position.is_consistent_with_journal:
+        # The store may have deltas that the journal lost. Recovery from this state writes the necessary snapshot.
+        journal.block_appending(write_error)
     return store
 
 

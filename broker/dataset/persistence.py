@@ -16,8 +16,10 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.snapshot_writer import take_snapshot
+from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
+from triplewire.broker.journal.snapshot_writer import prune, take_snapshot
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.disk_space import is_nearly_full
 
 from .current_store import OxigraphStoreHolder
 from .disk_engine import DiskStoreManager
@@ -44,6 +46,7 @@ class PersistentStorage:
 
     `flush_interval_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
     `continued_epoch_id` is the previous epoch, if the dataset is certainly a state that it had in that epoch.
+    `min_free_bytes` is the setting below which the disk counts as nearly full.
     """
 
     directory: Path
@@ -52,6 +55,7 @@ class PersistentStorage:
     config: JournalConfig
     flush_interval_s: float | None = None
     continued_epoch_id: str | None = None
+    min_free_bytes: int = 0
 
     def free_bytes(self) -> int | None:
         """Return the free space on the directory's disk, or None if the system does not report it."""
@@ -89,6 +93,7 @@ class DurableWriter:
         """
         journal = self._journal
         try:
+            self.storage.journal_epochs.save(self.storage.directory)
             journal.append(delta, client, time.time())
             try:
                 if self.disk_store_manager is None:
@@ -111,7 +116,8 @@ class DurableWriter:
     def has_write_failure(self) -> bool:
         """Whether the last update could not be written, or the next update is bound to fail."""
         needs_reopening = self.disk_store_manager is not None and self.disk_store_manager.needs_reopening
-        return bool(self._last_write_error_message or needs_reopening or self._journal.write_error_message)
+        has_error = bool(self._last_write_error_message or self._journal.write_error_message)
+        return has_error or needs_reopening or not self.storage.journal_epochs.is_saved
 
     @property
     def is_directory_in_doubt(self) -> bool:
@@ -124,6 +130,7 @@ class DurableWriter:
             if self._journal.write_error_message:
                 self._restart_journal()
             with self._store_holder.store_lock, self._store_holder.write_lock:
+                self.storage.journal_epochs.save(self.storage.directory)
                 self._journal.check_free_space(_DISK_SPACE_PROBE_BYTES)
                 if self.disk_store_manager is not None and self.disk_store_manager.needs_reopening:
                     self.disk_store_manager.reopen()
@@ -225,6 +232,21 @@ class DurableWriter:
         )
         return snapshot.manifest.sequence
 
+    def prune_if_short_of_space(self) -> None:
+        """Delete the files that the settings do not keep, if writes fail or the disk is nearly full.
+
+        Otherwise only a new snapshot leads to that, and a snapshot needs both updates and space.
+
+        Raises:
+            JournalDamaged, OSError: A snapshot that is to stay is damaged, or a file cannot be deleted.
+        """
+        storage = self.storage
+        if not (self.has_write_failure or is_nearly_full(storage.directory, storage.min_free_bytes)):
+            return
+        disk = self.disk_store_manager
+        last_deletable = MAX_SEQUENCE_NUMBER if disk is None else disk.read_durable_sequence_number()
+        prune(self._journal, storage.config, self._deletion_clock.read_s(), last_deletable)
+
     def list_health_problems(self) -> dict[str, str]:
         """Return a description of each current durability problem, by its name in the health report."""
         journal = self._journal
@@ -232,7 +254,7 @@ class DurableWriter:
         problems = {}
         if self.has_write_failure:
             problems["updates"] = (
-                self._last_write_error_message or journal.write_error_message or "the store has to be reopened"
+                self._last_write_error_message or journal.write_error_message or "the store is not writable yet"
             )
         unsynced_s = journal.unsynced_duration_s
         if config.fsync != "never" and unsynced_s > config.fsync_s + _MAX_FSYNC_OVERDUE_S:
@@ -271,7 +293,9 @@ class DurableWriter:
     def close(self) -> None:
         """Make all writes durable, and close the store's files and the journal."""
         try:
-            if self._store_holder.store is not None:
+            # The journal has all that a failed store lacks.
+            has_store_failed = self.disk_store_manager is not None and self.disk_store_manager.needs_reopening
+            if self._store_holder.store is not None and not has_store_failed:
                 self.flush_store()
         finally:
             # Oxigraph has no `close`: the files close with the last reference.

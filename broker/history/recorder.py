@@ -8,13 +8,13 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
 from triplewire.broker.config import StoreConfig
-from triplewire.broker.errors import BrokerError
+from triplewire.broker.errors import BrokerError, Overloaded
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import JournalReplayRequest, QuadDelta
@@ -32,7 +32,7 @@ from .record.file import HistoryFile
 from .record.views import PresentView
 from .reload.preparation import Preparation
 from .reload.redefinition import Redefinition
-from .storage.schema import HISTORY_FOLDER
+from .storage.schema import HISTORY_FOLDER, read_last_sequence
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -51,6 +51,7 @@ class HistoryRecorder:
         redefined_at: For each history, the sequence number of the last `Redefinition` that the recorder has seen.
         on_redefinition: Gets another broker's redefinition, and returns whether it has switched the history.
         totals: The counters of all histories.
+        postponed_sequence: While the histories wait for disk space, the oldest record that they need. Otherwise None.
     """
 
     def __init__(self, config: StoreConfig, store: EmbeddedStore) -> None:
@@ -59,6 +60,7 @@ class HistoryRecorder:
         self.redefined_at: dict[str, int] = {}
         self.on_redefinition: Callable[[Redefinition, Position], bool] = lambda *_: False
         self.totals = SectionTotals(counters=("recorded", "skipped", "deleted", "failures"), gauges=("waiting", "size"))
+        self.postponed_sequence: int | None = None
         self._preparations: tuple[Preparation, ...] = ()
         self._late_preparations: tuple[Preparation, ...] = ()  # of the histories that `replace_history` has switched
         self._switch_lock = threading.Lock()  # for those, and for the counters
@@ -83,6 +85,18 @@ class HistoryRecorder:
             fsync_folder(self._directory.parent)
         return HistoryFile(self.locate_file(name), self._store.dataset.deletion_clock.read_latest_s)
 
+    def postpone(self, names: Iterable[str]) -> None:
+        """Make the journal keep the records that some histories lack, whose files cannot be opened. This blocks."""
+        sequences = (read_last_sequence(path) for path in map(self.locate_file, names) if path.exists())
+        self.postponed_sequence = min(sequences, default=sys.maxsize)
+        self._retain_needed_records()
+
+    def require_histories(self) -> Mapping[str, History]:
+        """Return the open histories for a client's request. Raise `Overloaded` while they wait for disk space."""
+        if self.postponed_sequence is not None:
+            raise Overloaded("the histories cannot be opened until their disk has space (see /health)")
+        return self.histories
+
     def end_preparations(self) -> None:
         """Stop passing records to the preparations. Without a history, also release the dataset and the directory."""
         self._preparations = ()
@@ -101,10 +115,16 @@ class HistoryRecorder:
             for history in self.histories.values():
                 stack.callback(history.close)
 
+    def _retain_needed_records(self) -> None:
+        if (storage := self._store.dataset.persistent_storage) is not None:
+            storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
+
     def _find_first_needed_sequence(self) -> int:
         """Return the oldest record that the journal must keep for the histories. A preparation may need all."""
         if self._preparations:
             return 0
+        if (sequence := self.postponed_sequence) is not None:
+            return sequence
         positions = [history.file.position for history in self.histories.values()]
         return min((position.sequence for position in positions if position is not None), default=sys.maxsize)
 
@@ -129,8 +149,7 @@ class HistoryRecorder:
     def attach(self) -> None:
         """Listen to the dataset, at least until `end_preparations`."""
         dataset = self._store.dataset
-        if dataset.persistent_storage is not None:
-            dataset.persistent_storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
+        self._retain_needed_records()
         if dataset.shared_journal_queue is not None:
             dataset.shared_journal_queue.on_commit = self._release_committed_records
         dataset.record_listener = self

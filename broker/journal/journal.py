@@ -28,7 +28,7 @@ from .reader import JournalReader
 from .receipts import read_checkpoint_sequence_number
 from .record import JournalRecord, encode_record
 from .repair import quarantine_all_segments
-from .segment import SEGMENTS_FOLDER
+from .segment import MAX_SEQUENCE_NUMBER, SEGMENTS_FOLDER
 from .segments import SegmentFiles
 from .snapshot import Snapshot, list_snapshot_sequence_numbers
 
@@ -300,9 +300,13 @@ class Journal:
         self._snapshot_quad_count = quad_count
         self._bytes_at_last_snapshot = appended_bytes
 
-    def apply_retention(self, now: float) -> int:
-        """Delete the journal files beyond the age or size limit that no snapshot needs, and return how many."""
-        return self._segment_files.apply_retention(self._last_deletable_sequence_number(), int(now * 1000))
+    def apply_retention(self, now: float, last_deletable: int = MAX_SEQUENCE_NUMBER) -> int:
+        """Delete the journal files beyond the age or size limit that no snapshot needs, and return how many.
+
+        The records after `last_deletable` stay in any case.
+        """
+        covered = min(last_deletable, self._last_deletable_sequence_number())
+        return self._segment_files.apply_retention(covered, int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
         """Return the journal's current sequence numbers, sizes and counters."""

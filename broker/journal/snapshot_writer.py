@@ -182,11 +182,32 @@ def take_snapshot(
     except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
     snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)
-    for old_sequence in list_snapshot_sequence_numbers(journal.directory)[: -max(config.snapshots_kept, 1)]:
+    for old_sequence in _list_surplus_snapshots(journal.directory, config):
         remove_snapshot(journal.directory, old_sequence)
     journal.mark_snapshot_taken(appended_bytes, snapshot.manifest.quads)
     journal.apply_retention(now)
     return snapshot
+
+
+def prune(journal: Journal, config: JournalConfig, now: float, last_deletable: int) -> None:
+    """Delete the snapshots and segments that the settings do not keep, without writing anything.
+
+    The records after `last_deletable` stay in any case. This must not run beside `take_snapshot`.
+
+    Raises:
+        JournalDamaged: The newest snapshot is damaged, so that the older ones are needed. Nothing was deleted.
+        OSError: A file cannot be deleted.
+    """
+    directory = journal.directory
+    if surplus := _list_surplus_snapshots(directory, config):
+        Snapshot.open_verified(directory, list_snapshot_sequence_numbers(directory)[-1])
+    for sequence in surplus:
+        remove_snapshot(directory, sequence)
+    journal.apply_retention(now, last_deletable)
+
+
+def _list_surplus_snapshots(directory: Path, config: JournalConfig) -> list[int]:
+    return list_snapshot_sequence_numbers(directory)[: -max(config.snapshots_kept, 1)]
 
 
 def _publish_draft(journal: Journal, draft: SnapshotDraft, now: float) -> Snapshot:

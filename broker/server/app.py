@@ -17,8 +17,9 @@ from triplewire.broker.config import Config
 from triplewire.broker.dataset.opening import describe_missing_journal
 from triplewire.broker.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.lifecycle import Reason, Status
+from triplewire.broker.lifecycle import Status
 from triplewire.broker.runtime.clock import seconds_since_boot
+from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.runtime.supervisor import Supervisor
@@ -30,6 +31,7 @@ from . import programs, routes
 from .access.owner import publish_owner_files
 from .banner import format_startup_banner
 from .clock_keeping import resume_clock
+from .disk_monitor import DiskMonitor
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .settings.checking import CheckedSettings, check_settings
 from .settings.literal_graphs import LiteralGraphWatcher
@@ -104,17 +106,21 @@ async def serve_broker(
     settings = check_settings(config)
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     file_guard = FileGuard()
-    with file_guard.collecting(), contextlib.ExitStack() as stack:
+    async with contextlib.AsyncExitStack() as stack:
+        stack.enter_context(file_guard.collecting())
         access_control = stack.enter_context(open_access_control(config))
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
         store = open_store_without_derivers(config, deletion_clock)
         stack.callback(store.close)
         broker = Broker(config, store, access_control, clock=clock, tls=tls, source=source)
         broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
+        disk_monitor = DiskMonitor(lambda: broker.config)
+        broker.status.add_source(disk_monitor.status)
         broker.running_order.block_updates()
         supervisor, reloader = broker.supervisor, broker.reloader
         async with (
             _run_dataset(broker, settings, deletion_clock, repair=repair),  # first, so that no port opens too early
+            disk_monitor.running(supervisor),
             open_gates(broker, tls) as addresses,
         ):
             if (server := access_control.authorization_server) is not None:
@@ -122,7 +128,8 @@ async def serve_broker(
 
                 server.find_page_url = lambda: find_page_url(config, addresses)
             if addresses.http:
-                stack.enter_context(publish_owner_files(config, addresses.http, server.owner_key if server else ""))
+                owner_key = server.owner_key if server else ""
+                await stack.enter_async_context(publish_owner_files(config, addresses.http, owner_key, supervisor))
             if broker.replication.cluster is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
                 broker.replication.cluster.replica.election.join(config.journal.url or own_url)
@@ -133,6 +140,7 @@ async def serve_broker(
                     supervisor, store, config.journal.fsync_s, broker.status.health_monitor.poll_component_failures
                 ),
                 broker.running_order.running(),
+                broker.applier.resuming_postponed_parts(),
                 supervisor.running(
                     "checking graph names", LiteralGraphWatcher(broker.applier, broker.engine.scheduler).run
                 ),
@@ -154,7 +162,7 @@ async def _run_dataset(
     async with replication.connected(repair=repair):
         saving_clock = resume_clock(clock, settings.config, replication.cluster, broker.supervisor)
         with contextlib.closing(broker.applier):
-            await broker.applier.apply(Reason.START, settings)
+            await broker.applier.start(settings)
             async with replication.running(broker.supervisor), saving_clock:
                 yield
 
@@ -233,4 +241,6 @@ def run(config: Config, source: SettingsSource | None = None, *, repair: bool = 
         if is_database_damage(error.__cause__):
             remedy = "replace this file with the one from a backup, or set it aside with --repair"
             raise StoreError(f"{error}; {remedy}") from error
+        if isinstance(error, ConfigError) and is_out_of_space(error):  # systemd gives up after an invalid setting
+            raise StoreError(str(error)) from error
         raise

@@ -36,6 +36,7 @@ from triplewire.gates.tls import ServerCertificate
 from . import programs
 from .access.credentials import ReloadableCredentials
 from .clock_keeping import describe_held_deletions, resume_from_directory, save_in_directory
+from .disk_monitor import DiskMonitor
 from .streams.overlay_node import MonitoredRelayNode, StreamPortAddresses
 from .streams.stream_port import EventStreamPort
 
@@ -58,6 +59,7 @@ class RelayServer:
         self._credentials = credentials
         self._deletion_clock = DeletionClock(config.store.confirmed_date)
         self._supervisor = Supervisor()
+        self._disk_monitor = DiskMonitor(lambda: config)
         self._health_monitor = HealthMonitor(self._find_problems)
         self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
@@ -90,7 +92,11 @@ class RelayServer:
         """
         try:
             self._open_streams()
-            async with self._keep_clock(), self._stream_port_server.serve(self._tls) as (plain_address, tls_address):
+            async with (
+                self._keep_clock(),
+                self._disk_monitor.running(self._supervisor),
+                self._stream_port_server.serve(self._tls) as (plain_address, tls_address),
+            ):
                 links_url = await self._overlay_node.start(self._stream_port_server.public_url)
                 yield StreamPortAddresses(plain_address, tls_address, links_url)
                 self._stream_port_server.stop_accepting()
@@ -127,6 +133,7 @@ class RelayServer:
         history_problems = [f"{name}: {error}" for name, error in errors if error]
         node = self._overlay_node.relay_node
         problems = self._credentials.status().problems | {
+            **self._disk_monitor.status().problems,
             "deletions": describe_held_deletions(self._deletion_clock, self._config),
             "streams": join_problems(history_problems + node.list_stream_problems()),
             "tasks": self._supervisor.describe_problem(),

@@ -47,7 +47,7 @@ def open_store_without_derivers(config: Config, deletion_clock: DeletionClock | 
         from triplewire.broker.remote_store.store import EndpointStore
 
         return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
-    dataset = open_dataset(config.store, config.journal, deletion_clock)
+    dataset = open_dataset(config.store, config.journal, deletion_clock, allows_full_disk=True)
     dataset.warn_of_long_pause()
     scheduler, limits = config.scheduler, config.limits
     readers = open_query_process_pool(dataset, scheduler, limits)

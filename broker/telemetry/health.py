@@ -25,6 +25,7 @@ HEALTH_COMPONENTS = (
     "endpoint",
     "files",
     "storage",
+    "disk",
     "flushes",
     "snapshots",
     "renewals",

@@ -358,6 +358,7 @@ def test_systemd_unit_uses_the_reload_signal_and_usage_exit_code_of_the_broker()
     assert unit_values("Type") == ["notify" if notifies else "exec"]
     assert unit_values("ExecReload") == ["/bin/kill -HUP $MAINPID"]
     assert unit_values("RestartPreventExitStatus") == [str(cli.EXIT_USAGE)]
+    assert unit_values("StartLimitIntervalSec") == ["0"]
     assert unit_values("KillMode") == ["mixed"]
     assert unit_values("OOMPolicy") == ["continue"]
     assert unit_values("WorkingDirectory") == [f"%E/{unit_values('ConfigurationDirectory')[0]}"]

@@ -7,6 +7,7 @@ of both. So other programs find all points under one name, and version 0.3.0 eit
 
 from __future__ import annotations
 
+import contextlib
 import sqlite3
 from pathlib import Path
 
@@ -155,6 +156,16 @@ def connect_for_reading(path: Path) -> sqlite3.Connection:
     )
     connection.execute("BEGIN")
     return connection
+
+
+def read_last_sequence(path: Path) -> int:
+    """Return the last record that a closed file covers, or 0 if that is unknown. This works on a full disk."""
+    try:
+        with contextlib.closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True)) as connection:
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # keeps the index of the log in memory
+            return int(connection.execute("SELECT sequence FROM state").fetchone()[0] or 0)
+    except sqlite3.Error:
+        return 0
 
 
 def check_format(connection: sqlite3.Connection, path: Path) -> None:

@@ -26,7 +26,7 @@ def choose_umask(config: Config) -> int:
 def create_private_folders(config: Config) -> None:
     """Create the missing folders for a broker's state, in a process whose umask is not the broker's to change."""
     if mask := choose_umask(config):
-        for folder, _ in _list_folders(config):
+        for folder, _ in list_state_folders(config):
             with contextlib.suppress(OSError):  # the component that needs the folder reports this
                 folder.mkdir(0o777 & ~mask, parents=True)
 
@@ -34,7 +34,7 @@ def create_private_folders(config: Config) -> None:
 def describe_exposed_folders(config: Config) -> str:
     """Name the folders in which any user can read a secure broker's data, or return an empty string."""
     folders = []
-    for folder, pattern in _list_folders(config) if config.security.enabled else ():
+    for folder, pattern in list_state_folders(config) if config.security.enabled else ():
         with contextlib.suppress(OSError):
             if any(map(is_readable_by_all, folder.glob(pattern) if pattern else [folder])):
                 folders.append(str(folder))
@@ -43,7 +43,7 @@ def describe_exposed_folders(config: Config) -> str:
     return f"every user of this machine can read the broker's data, unless you run: chmod 700 {shlex.join(folders)}"
 
 
-def _list_folders(config: Config) -> Iterator[tuple[Path, str]]:
+def list_state_folders(config: Config) -> Iterator[tuple[Path, str]]:
     """Yield each folder that the settings name for data, with a pattern for its files, or "" if all are data."""
     if config.store.data:
         yield Path(config.store.data), ""

@@ -47,7 +47,7 @@ def start_derivers(store: EmbeddedStore, config: Config, sections: DeriverSectio
     # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
     if not (config.follow.url or config.journal.kafka):
         with store.store_lock:
-            swap.write(ignore_before_write)
+            swap.write(ignore_before_write, is_start=True)
     swap.install()
 
 
@@ -112,11 +112,12 @@ class DeriverSwap:
             return self._reasoner.add_consequences(self._delta)
         return self._delta if is_start and self._reasoner.resume_from_stamp() else self._reasoner.recompute()
 
-    def write(self, before_write: BeforeWriteCallback) -> None:
+    def write(self, before_write: BeforeWriteCallback, *, is_start: bool = False) -> None:
         """Write the computed change as one update. After a `BrokerError`, the dataset is as it was."""
         if self._store.derivers.reasoner is not None and self._store.derivers.reasoner is not self._reasoner:
             self._store.derivers.reasoner.remove_stamp()
-        self._store.write_derived_graphs(self._delta, before_write)
+        if self._delta or not is_start:  # after a start on a full disk, the store may refuse even an empty change
+            self._store.write_derived_graphs(self._delta, before_write)
         self._is_written = True
 
     def install(self) -> None:

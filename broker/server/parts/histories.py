@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import astuple
+from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
@@ -90,13 +91,20 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         await run_in_worker(self._service.worker, change.inspect)
         return change
 
+    async def postpone(self, sections: dict[str, HistoryDefinition]) -> bool:
+        """Leave the files closed. The histories catch up from the journal later."""
+        if self._service is None:
+            return False
+        await run_in_worker(self._service.worker, partial(self._service.recorder.postpone, sections))
+        return True
+
     async def _run_query(self, query: Query, start_query: QueryStarter) -> QueryResultStream:
         # A broker without histories takes this path too, so that it responds like one whose histories are hidden.
         if self._query_runner is None:
             from triplewire.gates.history.sparql.runner import HistoryQueryRunner
 
             self._query_runner = HistoryQueryRunner(
-                lambda: {} if self._service is None else self._service.recorder.histories,
+                lambda: {} if self._service is None else self._service.recorder.require_histories(),
                 self.context.engine.scheduler,
                 self.context.config,
             )

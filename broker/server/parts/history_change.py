@@ -254,6 +254,7 @@ class HistoryChange(Change):
     def adopt(self) -> None:
         """Allow the histories' writers to apply the new definitions to their files."""
         self._switch.adopt(self._names_with_held_age)
+        self._recorder.postponed_sequence = None
         for name in self._warnings_of_no_rows:
             self._recorder.histories[name].tracker.skipped_rows.has_lost_rows = True
         if self._peers is not None:

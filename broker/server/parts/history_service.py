@@ -31,10 +31,10 @@ class HistoryService:
         recorder = self.recorder = HistoryRecorder(config.store, engine.require_embedded_store())
         self.peers = None if context.replication.follower is None else PeerTasks(context, recorder, exchange)
         self._read_gate = HistoryGate(
-            lambda: recorder.histories, lambda: engine.scheduler, config.scheduler, config.limits
+            recorder.require_histories, lambda: engine.scheduler, config.scheduler, config.limits
         )
         self.gate = HistoryEditGate(
-            self._read_gate, lambda: recorder.histories, lambda: context.replication.write_executor, config.limits
+            self._read_gate, recorder.require_histories, lambda: context.replication.write_executor, config.limits
         )
 
     def check_forwarded_edit(self, text: str) -> None:

@@ -99,6 +99,14 @@ class Part(abc.ABC, Generic[_Sections]):
             BrokerError, ConfigError: The sections do not fit the stored data.
         """
 
+    async def postpone(self, sections: _Sections) -> bool:
+        """Prepare to let the broker start without the sections, and return whether that is possible without a loss.
+
+        This is called if a start has failed because a disk is full. The part then gets a start of its own, which is
+        repeated until it or a reload succeeds.
+        """
+        return False
+
     def running(self) -> contextlib.AbstractAsyncContextManager[None]:
         """Return the context in which the part runs its background tasks, under `context.supervisor`.
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, ShuttingDown
 from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import CoreRequestOutcome
+from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.server.parts.part import Part, PartContext, Transition
 from triplewire.broker.server.parts.section_digests import SectionChanges
 from triplewire.broker.server.parts.table import PARTS
@@ -21,6 +22,7 @@ from .report import ReloadReport
 log = logging.getLogger("triplewire.broker.settings")
 
 _HOW_TO_CONFIRM = "if that is intended, run `triplewire reload --yes`"
+_RESUME_INTERVAL_S = 2.0
 
 
 class SettingsApplier:
@@ -41,11 +43,42 @@ class SettingsApplier:
         self._attempt: _Attempt | None = None
         self._is_stopping = False
         self._unconfirmed_by_part: dict[Part[Any], list[str]] = {}
+        self._errors_by_postponed_part: dict[Part[Any], str] = {}
         self._listeners: list[Callable[[SectionChanges], None]] = []
 
     def add_listener(self, on_applied: Callable[[SectionChanges], None]) -> None:
         """Call a function after each commit."""
         self._listeners.append(on_applied)
+
+    async def start(self, settings: CheckedSettings) -> None:
+        """Apply the first settings. On a full disk, leave out the parts that can wait. Errors are as for `apply`."""
+        try:
+            await self.apply(Reason.START, settings)
+        except (BrokerError, OSError) as error:
+            if not is_out_of_space(error):
+                raise
+            for part in self.parts:
+                if await part.postpone(settings.sections[type(part)]):
+                    self._errors_by_postponed_part[part] = str(error)
+            if not self._errors_by_postponed_part:
+                raise
+            others = [part for part in self.parts if part not in self._errors_by_postponed_part]
+            await self.apply(Reason.START, settings, parts=others)
+
+    def resuming_postponed_parts(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return the context in which the parts that `start` has left out are started as soon as possible."""
+        if not self._errors_by_postponed_part:
+            return contextlib.nullcontext()
+        return self._context.supervisor.repeating("resuming the start", _RESUME_INTERVAL_S, self._resume_start)
+
+    async def _resume_start(self) -> None:
+        errors = self._errors_by_postponed_part
+        for part in list(errors):
+            try:
+                await self.apply(Reason.START, parts=[part])
+            except (BrokerError, ConfigError, OSError) as error:
+                if part in errors:  # a reload may have started the part meanwhile
+                    errors[part] = str(error)
 
     async def apply(
         self,
@@ -54,6 +87,7 @@ class SettingsApplier:
         report: ReloadReport | None = None,
         *,
         is_confirmed: bool = False,
+        parts: Sequence[Part[Any]] | None = None,
     ) -> None:
         """Take all parts through the phases. A cancellation ends the slow work, but never interrupts a commit.
 
@@ -62,6 +96,7 @@ class SettingsApplier:
             settings: The new settings, by default those in force.
             report: Receives what has changed. It says whether this is a dry run, and may have deletions already.
             is_confirmed: Whether the operator agrees to all confirmations.
+            parts: The parts to change, by default all.
 
         Raises:
             BrokerError, ConfigError, OSError: The earlier settings are still in force.
@@ -76,7 +111,8 @@ class SettingsApplier:
             must_hold = reason is not Reason.RELOAD and not is_confirmed
             transition = Transition(reason, settings.config, changes, must_hold, attempt.check_canceled)
             report = report or ReloadReport()
-            task = asyncio.create_task(self._run_phases(settings, transition, report, is_confirmed=is_confirmed))
+            phases = self._run_phases(parts or self.parts, settings, transition, report, is_confirmed=is_confirmed)
+            task = asyncio.create_task(phases)
             try:
                 await asyncio.shield(task)
             except asyncio.CancelledError:
@@ -85,11 +121,17 @@ class SettingsApplier:
                 raise
 
     async def _run_phases(
-        self, settings: CheckedSettings, transition: Transition, report: ReloadReport, *, is_confirmed: bool
+        self,
+        parts: Sequence[Part[Any]],
+        settings: CheckedSettings,
+        transition: Transition,
+        report: ReloadReport,
+        *,
+        is_confirmed: bool,
     ) -> None:
         changes = {
             part: change
-            for part in self.parts
+            for part in parts
             if (change := await part.plan(settings.sections[type(part)], transition)) is not None
         }
         report.warnings += settings.warnings
@@ -107,6 +149,8 @@ class SettingsApplier:
             for part, change in changes.items():
                 self._unconfirmed_by_part[part] = change.confirmations if transition.must_hold else []
                 change.adopt()
+                if transition.reason is not Reason.TAKEOVER:
+                    self._errors_by_postponed_part.pop(part, None)
             for listener in self._listeners:
                 listener(transition.changes)
         report.warnings = [*settings.warnings, *(warning for change in changes.values() for warning in change.warnings)]
@@ -156,10 +200,13 @@ class SettingsApplier:
             self._attempt.cancellation = error
 
     def status(self) -> Status:
-        """Report the changes that wait for a confirmation."""
+        """Report the changes that wait for a confirmation, and the parts that wait for disk space."""
         held = "; ".join(text for texts in self._unconfirmed_by_part.values() for text in texts)
         problem = f"not in force until confirmed: {held}; {_HOW_TO_CONFIRM}, or else correct the settings and reload"
-        return Status(problems={"settings": problem if held else ""})
+        problems = {"settings": problem if held else ""}
+        for part, error in self._errors_by_postponed_part.items():
+            problems |= dict.fromkeys(part.components, f"waiting for disk space to start: {error}")
+        return Status(problems=problems)
 
     def close(self) -> None:
         """Close all parts, after the broker's last write."""

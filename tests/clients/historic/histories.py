@@ -16,7 +16,7 @@ def append_records(directory, moment, count, config=None):
     """Append `count` records with two quads each and the time `moment`, in a new epoch."""
     journal = Journal.open(directory, config or JournalConfig())
     try:
-        JournalEpochHistory.start_new_epoch(directory, journal.last_sequence_number)
+        JournalEpochHistory.plan_new_epoch(directory, journal.last_sequence_number).save(directory)
         for number in range(journal.last_sequence_number + 1, journal.last_sequence_number + 1 + count):
             subject = NamedNode(f"http://example.org/{number}")
             graph = NamedNode("http://example.org/g")

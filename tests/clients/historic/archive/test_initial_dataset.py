@@ -36,7 +36,7 @@ def write_trimmed_journal(directory, steps, seen):
     """
     states = [frozenset()]
     journal = Journal.open(directory, SMALL_JOURNAL)
-    JournalEpochHistory.start_new_epoch(directory, 0)
+    JournalEpochHistory.plan_new_epoch(directory, 0).save(directory)
     store = pyoxigraph.Store()
     try:
         for toggled in steps:

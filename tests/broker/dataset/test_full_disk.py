@@ -1,0 +1,135 @@
+"""Opening and pruning a dataset whose disk is full. `tests/data_paths` has whole brokers on such a disk."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+
+import pytest
+from pyoxigraph import Literal, NamedNode, Quad
+from support.faults import fill_disk, small_disk
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.epochs import read_epochs
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.store_files import read_journal_position, write_journal_position
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, snapshot_path
+from triplewire.broker.model import QuadDelta
+
+KEEP_LEAST = JournalConfig(keep_bytes=0, snapshots_kept=1)
+
+
+@pytest.fixture
+def disk(tmp_path):
+    with small_disk(tmp_path / "disk", 32) as folder:
+        yield folder
+
+
+def open_on(disk, config=None, engine="memory"):
+    store_config = StoreConfig(data=str(disk / "data"), engine=engine)
+    config = config or JournalConfig(segment_bytes=1000)
+    return contextlib.closing(open_dataset(store_config, config, allows_full_disk=True))
+
+
+def create_delta():
+    quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(secrets.token_hex(600)))
+    return QuadDelta(frozenset({quad}), frozenset())
+
+
+def write_two_snapshots(disk, engine="memory"):
+    """Write nine records, each in a segment of its own, and snapshots of the third and the sixth."""
+    with open_on(disk, engine=engine) as dataset:
+        for sequence in range(1, 10):
+            dataset.write_delta(create_delta())
+            if sequence in {3, 6}:
+                dataset.write_snapshot()
+
+
+def list_retained(dataset):
+    storage = dataset.persistent_storage
+    return storage.journal.first_sequence_number, list_snapshot_sequence_numbers(storage.directory)
+
+
+@pytest.mark.parametrize(
+    ("config", "is_full", "expected"),
+    [
+        (JournalConfig(), True, (1, [3, 6])),
+        (JournalConfig(keep_bytes=0), True, (4, [3, 6])),
+        (KEEP_LEAST, True, (7, [6])),
+        (KEEP_LEAST, False, (1, [3, 6])),
+    ],
+)
+def test_full_disk_is_pruned_to_the_settings_and_no_further(disk, config, is_full, expected):
+    write_two_snapshots(disk)
+    if is_full:
+        fill_disk(disk)
+    with open_on(disk, config) as dataset:
+        dataset.run_maintenance()
+        assert list_retained(dataset) == expected
+    with open_on(disk) as dataset:
+        assert len(dataset.store) == 9
+
+
+def test_older_snapshot_stays_if_the_newest_is_damaged(disk):
+    write_two_snapshots(disk)
+    with open_on(disk, KEEP_LEAST) as dataset:
+        next(snapshot_path(disk / "data", 6).glob("*.gz")).write_bytes(b"damage")
+        fill_disk(disk)
+        dataset.run_maintenance()
+        assert list_retained(dataset) == (1, [3, 6])
+        assert "disk" in dataset.health_problems()
+
+
+def test_records_stay_that_the_disk_engine_needs_for_reopening(disk):
+    write_two_snapshots(disk, "disk")
+    write_journal_position(disk / "data", 2)
+    fill_disk(disk)
+    with open_on(disk, KEEP_LEAST, "disk") as dataset:
+        dataset.run_maintenance()
+        assert list_retained(dataset) == (3, [6])
+
+
+def test_no_record_is_appended_before_the_new_epoch_is_stored(disk):
+    with open_on(disk, JournalConfig()) as dataset:
+        dataset.write_delta(create_delta())  # the segment's last block has room for another record
+    filler = fill_disk(disk)
+    with open_on(disk, JournalConfig()) as dataset:
+        assert "updates" in dataset.health_problems()
+        with pytest.raises(StoreError):
+            dataset.write_delta(create_delta())
+        filler.unlink()
+        dataset.write_delta(create_delta())
+        assert read_epochs(disk / "data")[-1] == (dataset.persistent_storage.journal_epochs.current_epoch_id, 1)
+
+
+def test_disk_store_that_lacks_a_record_is_not_served(disk):
+    write_two_snapshots(disk, "disk")
+    with contextlib.closing(Journal.open(disk / "data", JournalConfig())) as journal:
+        journal.append(create_delta(), "", 0)
+    filler = fill_disk(disk)
+    with pytest.raises(StoreError, match="No space left"):
+        open_on(disk, engine="disk")
+    filler.unlink()
+    with open_on(disk, engine="disk") as dataset:
+        assert len(dataset.store) == 10
+
+
+def test_disk_store_gets_a_snapshot_before_the_first_write_after_a_power_loss(disk, monkeypatch):
+    write_two_snapshots(disk, "disk")
+    with monkeypatch.context() as patch:
+        patch.setattr("triplewire.broker.dataset.store_files.read_boot_id", lambda: "an earlier boot")
+        write_journal_position(disk / "data", 6)
+    filler = fill_disk(disk)
+    with open_on(disk, engine="disk") as dataset:
+        assert len(dataset.store) == 9
+    assert not read_journal_position(disk / "data").is_consistent_with_journal
+    with open_on(disk, engine="disk") as dataset:
+        filler.unlink()
+        with pytest.raises(StoreError):
+            dataset.write_delta(create_delta())
+        dataset.run_maintenance()
+        assert list_retained(dataset)[1][-1] == 9
+        dataset.write_delta(create_delta())
+        assert len(dataset.store) == 10
