@@ -44,6 +44,7 @@ from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.dataflow.aligned_queries import align_choices
 from triplewire.spu.dataflow.network import DataflowLimits, Network
+from triplewire.spu.dataflow.own_graphs import share_plan
 from triplewire.spu.dataflow.planner.cache import PlanCache
 from triplewire.spu.dataflow.unit import DataflowSpu
 from triplewire.spu.explanation import NO_EXACT_DELTAS_REASON, describe_time_dependence
@@ -189,6 +190,8 @@ class SubscriptionRegistry:
     ) -> tuple[QueryGroup, QueryTemplateInstance]:
         assert self._analyze_query is not None
         plan, instance = self._plan_cache.find(analysis)
+        if query.readable_graphs is not None and analysis.time_dependence is None:
+            plan, instance = share_plan(plan, instance)
         key = (plan, "own clock") if query.has_own_clock and analysis.time_dependence is not None else plan
         group = self._query_groups_by_key.get(key)
         if group is None:

@@ -5,6 +5,9 @@ the others, which also receive different updates. Every response and notificatio
 
 The client also runs named updates. Their texts copy nothing out of a fixed graph, which would be the operator's choice.
 It can also be an anonymous caller, whose rights come from a permissions file in which every client may do everything.
+
+A further property has two users with the right "self", whose subscriptions share their plans and the cache of results.
+`tests/end_to_end/test_unreadable_graphs.py` extends it to resumption, reports, histories and export, on whole brokers.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
+from operator import itemgetter
 from pathlib import Path
 
 from hypothesis import HealthCheck, assume, given, settings
@@ -51,6 +55,7 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Access, Rights, Scope, graph_name_for_rights
 from triplewire.broker.security.permissions import Permissions
+from triplewire.gates.http.admission import Grant
 from triplewire.gates.named_updates.definition import NamedUpdate
 from triplewire.gates.named_updates.registry import NamedUpdates
 from triplewire.spu.analysis.analysis import analyze_query
@@ -307,6 +312,118 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(cal
             request = Update(what, rights=may)
         first, second = (_answer(world, request, may) for world in (one, other))
         assert first == second, (kind, what)
+
+
+ANN, BOB = (Grant(name, read=["default", "self"], write=["default", "self"]).access.rights for name in ("ann", "bob"))
+ANN_GRAPH, BOB_GRAPH = (max(may.writable_graphs) for may in (ANN, BOB))
+# Queries that join shared data with the named graphs, under each kind of nested body and operator.
+joining = st.builds(
+    "{} WHERE {{ {} }}".format,
+    st.sampled_from(["SELECT *", "SELECT DISTINCT ?s", "SELECT (COUNT(*) AS ?n)", "ASK", "CONSTRUCT { ?s :p ?x }"]),
+    st.builds(
+        str.replace,
+        st.sampled_from(
+            [
+                "?s ?p ?o NAMED { ?s ?q ?x }",
+                "?s :p ?o OPTIONAL { NAMED { ?s ?q ?x } }",
+                "?s ?p ?o FILTER NOT EXISTS { NAMED { ?s ?q ?x } }",
+                "{ ?s :p ?x } UNION { NAMED { ?s ?q ?x OPTIONAL { ?x :p ?y } } }",
+                "NAMED { SELECT ?s (COUNT(*) AS ?x) { ?s ?q ?y } GROUP BY ?s }",
+                "NAMED { ?s :q ?x . ?s :p* ?y }",
+                "NAMED { ?s :p ?o } GRAPH ?other { ?s ?q ?x }",
+            ]
+        ),
+        st.just("NAMED"),
+        st.sampled_from(["GRAPH ?g", "GRAPH ?g", "GRAPH :g", "GRAPH :h"]),
+    ),
+).map(PROLOGUE.__add__)
+FREE_CHOICE = re.compile(r"\b(SAMPLE|MIN|MAX|SUM|LIMIT|OFFSET|REDUCED|GROUP_CONCAT)\b")
+user_steps = st.one_of(
+    st.tuples(st.sampled_from(["ann", "bob", "shared"]), elsewhere),
+    st.tuples(st.sampled_from(["ann", "bob", "shared"]), elsewhere),
+    st.tuples(st.just("peek"), peeking),
+    st.tuples(st.sampled_from(["subscribe ann", "subscribe bob"]), st.integers(0, 1)),
+)
+
+
+def _name_own_graphs(text):
+    """Let :g and :h stand for the graphs of Ann and Bob."""
+    return re.sub(r":g\b", f"<{ANN_GRAPH}>", re.sub(r":h\b", f"<{BOB_GRAPH}>", text))
+
+
+def _build_own_update(text, graph):
+    return Update(
+        f"{PROLOGUE}{text.replace('DATA {', f'DATA {{ GRAPH <{graph}> {{')} }}",
+        rights=BOB if graph == BOB_GRAPH else ANN,
+    )
+
+
+class TwoUserWorld(World):
+    """A world that reports only what Ann gets, and checks both users' subscriptions against their queries."""
+
+    def __init__(self, union):
+        super().__init__(union)
+        self._queries_and_rows = {}
+
+    def observe(self, request):
+        """Execute a request, and return the changed quads that Ann may read, and her notifications."""
+        try:
+            outcome = self.core.execute_request(request)
+        except BrokerError as error:
+            return error.code, ()
+        for _, message in outcome.subscriber_messages:
+            if isinstance(message, Notification):
+                _, rows = self._queries_and_rows.setdefault(message.spuid, (getattr(request, "query", None), Counter()))
+                rows.update(message.delta.added)
+                rows.subtract(message.delta.removed)
+        messages = [self._normalize(message) for recipient, message in outcome.subscriber_messages if recipient == 1]
+        result = outcome.update_result
+        delta = None if result is None else result.delta.restricted_to_graphs(ANN.readable_graphs)
+        return delta and (set(delta.inserted), set(delta.deleted)), sorted(messages, key=itemgetter(0))
+
+    def check_subscriptions(self):
+        for query, rows in self._queries_and_rows.values():
+            if not FREE_CHOICE.search(query.sparql):
+                variables, expected = _answer(self, query, ALL_RIGHTS)
+                assert _without_blank_labels(BindingsDelta(variables, +rows, Counter())) == expected, query
+
+
+@settings(RELAXED, max_examples=EXAMPLES // 2)
+@given(
+    st.lists(st.one_of(joining, joining, asked).map(_name_own_graphs), min_size=2, max_size=2),
+    st.booleans(),
+    st.lists(st.tuples(st.sampled_from(["ann", "bob", "shared"]), elsewhere), min_size=2, max_size=5),
+    st.permutations([(f"subscribe {name}", number) for name in ("ann", "bob") for number in (0, 1)]),
+    st.lists(user_steps, min_size=4, max_size=12),
+)
+def test_user_learns_nothing_about_the_own_graph_of_another(texts, union, data, subscribes, steps):
+    one, other = worlds = TwoUserWorld(union), TwoUserWorld(union)
+    for kind, what in [*data, *subscribes, *steps]:
+        if kind == "bob":
+            assert not any(other.observe(_build_own_update(what, BOB_GRAPH))), "Ann heard of Bob's update"
+        elif kind == "subscribe bob":
+            for world in worlds:
+                world.observe(SubscribeRequest(Query(texts[what], readable_graphs=BOB.readable_graphs), 2))
+        else:
+            if kind == "subscribe ann":
+                query = Query(texts[what], readable_graphs=ANN.readable_graphs)
+                assert _answer(one, query, ANN) == _answer(other, query, ANN)
+                request = SubscribeRequest(query, 1)
+            elif kind == "ann":
+                request = _build_own_update(what, ANN_GRAPH)
+            else:
+                request = Update(_name_own_graphs(what) if kind == "peek" else PROLOGUE + what, rights=ANN)
+            assert one.observe(request) == other.observe(request), (kind, what)
+        other.check_subscriptions()
+
+
+def test_users_with_their_own_graphs_share_the_plan_of_a_query():
+    registry = SubscriptionRegistry(LimitsConfig(), analyze_query=analyze_query)
+    core = Core(embedded(), registry)
+    for may in (ANN, BOB):
+        query = Query("SELECT * { ?s <urn:p> ?o GRAPH ?g { ?s <urn:q> ?x } }", readable_graphs=may.readable_graphs)
+        core.execute_request(SubscribeRequest(query, 1))
+    assert registry.query_group_count == 1
 
 
 @RELAXED
