@@ -5,14 +5,15 @@ from __future__ import annotations
 import heapq
 from collections.abc import Mapping
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.rights import Rights, graph_name_for_rights
+from triplewire.broker.rights import CALLER_NAMESPACE, Rights, graph_name_for_rights
 
-from .new_violations import find_new_violations
+from .new_violations import Violation, find_new_violations
 from .vocabulary import PATH_TEXT, sh
 
 _MAX_RETURNED_RESULTS = 20
@@ -28,7 +29,7 @@ def find_refusal(delta: QuadDelta, rights: Rights, dataset: Dataset) -> Validati
 
     The error neither lists nor counts the violations in graphs that `rights` do not allow reading.
     """
-    violations = find_new_violations(delta, dataset)
+    violations = _omit_unchanged_own_graphs(find_new_violations(delta, dataset), delta)
     if not violations:
         return None
     readable = [violation for violation in violations if rights.may_read(graph_name_for_rights(violation.source))]
@@ -47,6 +48,25 @@ def find_refusal(delta: QuadDelta, rights: Rights, dataset: Dataset) -> Validati
     count = "a violation" if len(readable) == 1 else f"{len(readable)} violations"
     ellipsis = "; …" if len(readable) > _MAX_DESCRIBED_RESULTS else ""
     return ValidationFailed(f"the update would add {count}, so nothing has changed: {examples}{ellipsis}", ordered)
+
+
+def _omit_unchanged_own_graphs(violations: list[Violation], delta: QuadDelta) -> list[Violation]:
+    """Leave out the violations that a change of the default graph alone causes in a user's own graph.
+
+    Otherwise, a user could block the changes of shared data, and a refusal would reveal what that user has stored.
+    """
+    sources = {violation.source for violation in violations}
+    unchanged = {graph for graph in sources if graph_name_for_rights(graph).startswith(CALLER_NAMESPACE)}
+    if not unchanged:
+        return violations
+    for quads in (delta.inserted, delta.deleted):
+        for quad in quads:
+            graph = quad.graph_name
+            if isinstance(graph, NamedNode) and graph in unchanged:
+                marker = Quad(quad.subject, quad.predicate, quad.object, DerivedKind.INFERRED.name_graph(graph))
+                if marker not in quads:
+                    unchanged.remove(graph)
+    return [violation for violation in violations if violation.source not in unchanged]
 
 
 def _rank_message(message: Term) -> tuple[bool, str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
+from support.node_client import run_in_node
 from support.secured import PERMISSIONS, SecuredBroker
 
 from triplewire.clients import BrokerRefused, ClientSettings, connect
@@ -88,6 +89,18 @@ def test_each_user_reads_only_their_own_notes(broker):
     assert select(broker, broker.headers("bob"), query) == ["ann,", "bob,of bob"]
 
 
+@pytest.mark.slow
+def test_javascript_client_returns_the_iri_of_its_current_user(broker):
+    source = """
+      const broker = new Triplewire(url);
+      assert.equal((await broker.whoami()).caller, null);
+      broker.setToken(token);
+      const { name, caller } = await broker.whoami();
+      assert.deepEqual([name, caller], ["ann", iri]);
+    """
+    run_in_node(source, url=broker.running.http, token=broker.token("ann"), iri=ANN)
+
+
 def test_anonymous_caller_has_neither_an_iri_nor_a_name(broker):
     assert broker.http.get("/whoami").json()["caller"] is None
     assert broker.http.post("/updates/note", json={"note": "urn:x:n", "text": ""}).status_code in {401, 403}
@@ -123,3 +136,14 @@ def test_own_graph_gets_inference_and_validation(broker):
     reports = "SELECT ?g { GRAPH ?g { ?report a <http://www.w3.org/ns/shacl#ValidationReport> } }"
     assert select(broker, ann, reports) == ["urn:triplewire:report", f"urn:triplewire:report:{ANN}"]
     assert broker.update(f"INSERT DATA {{ GRAPH <{ANN}> {{ :plan :room :nowhere }} }}", ann).status_code == 422
+
+
+def test_private_data_neither_blocks_nor_shows_in_a_change_of_shared_data(broker):
+    ann, bob = broker.headers("ann"), broker.headers("bob")
+    broker.update("INSERT DATA { :lab a :Room }", bob).raise_for_status()
+    broker.update(f"INSERT DATA {{ GRAPH <{ANN}> {{ :visit :room :lab ; :near :lab }} }}", ann).raise_for_status()
+    # The second operation lets a triple follow in Ann's graph.
+    update = "DELETE DATA { :lab a :Room } ; INSERT DATA { :near rdfs:domain :Visit }"
+    assert broker.update(update, bob, quads="count").json()["quads"] == {"added": 1, "removed": 1}
+    query = "SELECT ?node { GRAPH ?g { [] <http://www.w3.org/ns/shacl#focusNode> ?node } }"
+    assert (select(broker, ann, query), select(broker, bob, query)) == (["urn:x:visit"], [])
