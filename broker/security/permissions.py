@@ -219,11 +219,18 @@ class Permissions:
 
     def list_granted_updates(self) -> set[str]:
         """Return the names of the updates that any section lists in `run`."""
+        return {name for rights in self._list_section_rights() for name in rights.runnable_updates or ()}
+
+    def grants_own_graphs(self) -> bool:
+        """Return whether any section lists the graph "self"."""
+        return any(rights.has_own_graph for rights in self._list_section_rights())
+
+    def _list_section_rights(self) -> list[Rights]:
         table = self._parsed_permissions
         sections = [table.default_permissions, table.anonymous_permissions or _NO_PERMISSIONS]
         sections += table.permissions_by_group.values()
         sections += (entry.own_permissions for entry in table.entries_by_client_id.values())
-        return {name for _, rights in sections for name in rights.runnable_updates or ()}
+        return [rights for _, rights in sections]
 
     def warn_of_withheld_streams(self, source_graphs: Mapping[str, GraphSet], *, has_provider: bool) -> None:
         """Log the sections that allow all streams by default, but not the graphs of some. The keys are stream names."""

@@ -175,3 +175,9 @@ def test_new_writer_removes_the_derived_graphs_of_features_that_are_off():
 def test_writing_what_a_derived_graph_already_has_is_refused_too(reporting, update):
     with pytest.raises(Forbidden):
         reporting.update(update % REPORT_GRAPH)
+
+
+def test_only_self_selects_the_own_graphs_of_users():
+    graphs = [NamedNode("urn:triplewire:user:client:ann"), NamedNode("urn:triplewire:dashboards"), G, DefaultGraph()]
+    assert [graph in GraphSelection(["self"], "graphs") for graph in graphs] == [True, False, False, False]
+    assert [graph in GraphSelection(["*", "urn:*"], "graphs") for graph in graphs] == [False, False, True, True]

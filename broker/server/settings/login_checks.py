@@ -6,7 +6,7 @@ from pathlib import Path
 
 from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
-from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.derived import describe_omitted_own_graphs, select_source_graphs
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ClientError, ConfigError, InvalidSetting, StoreError
@@ -52,6 +52,8 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
                 Path(security.permissions), select_source_graphs(config), prefixes=config.sparql.prefixes
             )
             problems.warnings += permissions.warnings
+            if permissions.grants_own_graphs():
+                problems.warnings += describe_omitted_own_graphs(config)
             for name in sorted(
                 permissions.list_granted_updates().difference(config.updates, [ACKNOWLEDGE_UPDATE_NAME])
             ):

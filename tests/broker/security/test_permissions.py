@@ -196,3 +196,15 @@ def test_neither_the_default_section_nor_a_missing_file_admits_anonymous_callers
     path.write_text('[default]\nscopes = ["query"]\nread = ["*"]\n[clients.anonymous]\nscopes = ["query"]')
     assert Permissions(path).anonymous_scopes_and_rights is None
     assert Permissions().anonymous_scopes_and_rights is None
+
+
+@pytest.mark.parametrize("key", ["read", "append", "write"])
+def test_anonymous_callers_cannot_have_their_own_graph(permissions, key):
+    with pytest.raises(ConfigError, match="anonymous"):
+        permissions(f'[anonymous]\nscopes = ["query"]\n{key} = ["self"]')
+
+
+def test_caller_without_an_iri_has_no_own_graph(permissions):
+    loaded = permissions('[default]\nread = ["default", "self"]\nwrite = ["self"]')
+    _, rights = loaded.get_client_scopes_and_rights("ann")
+    assert loaded.resolve_own_graph(rights, None) == Rights(frozenset({DEFAULT_GRAPH}), frozenset(), frozenset())

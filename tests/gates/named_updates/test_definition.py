@@ -6,14 +6,16 @@ import json
 from dataclasses import replace
 
 import pytest
+from pyoxigraph import Literal
 from support.named_updates import ANN, PREFIX, RUNNER
 from support.stores import embedded
 
 from triplewire.broker.errors import ConfigError, Forbidden, MalformedRequest, NotFound
 from triplewire.broker.model import Update
 from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
-from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope
+from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope, qualify_client_id
 from triplewire.broker.security.anonymous import AnonymousAccess
+from triplewire.gates.http.admission import Grant
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
@@ -199,3 +201,17 @@ def test_update_of_a_jsap_file_keeps_its_defaults_and_graphs(define, tmp_path):
     assert update.using_graphs == ("urn:x:g",)
     triples = {(str(quad.subject), str(quad.object)) for quad in embedded().apply_update(update).inserted}
     assert triples == {(ANN, '"hi"'), (ANN, f'"5"^^<{XSD}integer>')}
+
+
+@pytest.mark.parametrize(
+    ("access", "name"),
+    [
+        (UNRESTRICTED_ACCESS, "anonymous"),
+        (Grant('"Ann" ?v } #', run="u").access, '"Ann" ?v } #'),
+        (Access(qualify_client_id("UNDEF", "https://id.example"), issuer="https://id.example"), "UNDEF"),
+    ],
+)
+def test_caller_name_is_the_name_of_the_login_as_text(define, access, name):
+    update = define("INSERT DATA { :s :p ?name }", caller_name="name").bind("u", "{}", access)
+    (quad,) = embedded().apply_update(update).inserted
+    assert quad.object == Literal(name)

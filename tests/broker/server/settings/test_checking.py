@@ -296,6 +296,7 @@ def test_settings_and_reads_of_a_history_accept_each_spelling_of_a_duration(relo
         ('[anonymous]\nread = ["*"]', ["anonymous.scopes"]),
         ('[anonymous]\nread = ["*"]\nscopes = ["query"]', []),
         ("[anonymous]\nread = []", []),
+        ('[default]\nread = ["self", "urn:x:*"]\nwrite = ["urn:triplewire:user:*"]', ["urn:x:*", '"self"']),
         ('[anonymous]\nrun = ["move"]\n[default]\nrun = ["*"]', []),
         ('[anonymous]\nrun = ["a"]\n[default]\nrun = ["b"]', ["updates.a", "updates.b"]),
         ('[clients.ann]\nrun = ["move", "a"]\n[groups.editor]\nrun = ["a", "b"]', ["updates.a", "updates.b"]),
@@ -308,3 +309,15 @@ def test_permissions_without_effect_get_a_warning(tmp_path, permissions, subject
     config = load(environment={}, overrides=[*security, "updates.move.update=INSERT DATA { <urn:a> <urn:p> 1 }"])
     for subject, warning in zip(subjects, check_settings(config).warnings, strict=True):
         assert subject in warning
+
+
+@pytest.mark.parametrize(
+    ("readable", "graphs", "count"),
+    [("self", "*", 1), ("self", "*,self", 0), ("self", "urn:g", 0), ("default", "*", 0)],
+)
+def test_list_of_all_graphs_gets_a_warning_if_it_omits_granted_own_graphs(tmp_path, readable, graphs, count):
+    path = tmp_path / "permissions.toml"
+    path.write_text(f'[default]\nread = ["{readable}"]')
+    security = ["security.enabled=true", "security.directory=keys", f"security.permissions={path}"]
+    config = load(environment={}, overrides=[*security, "inference.rules=rdfs-plus", f"inference.graphs={graphs}"])
+    assert sum("inference.graphs" in warning for warning in check_settings(config).warnings) == count
