@@ -10,7 +10,7 @@ times slower.
 
 from .core import ClockTick, CoreRequest, CoreRequestOutcome, FollowUp, OffloadedTaskDone, OffloadedWork
 from .deltas import ElementOutcome, PossibleDatasetChanges, QuadCounts, QuadDelta, QuadPattern
-from .queries import Bindings, BindingsDelta, Query, QueryForm, QueryTables, new_row_counter
+from .queries import Bindings, BindingsDelta, QuadDump, Query, QueryForm, QueryTables, new_row_counter
 from .subscriptions import (
     CoreOutputMessage,
     Failure,
@@ -75,6 +75,7 @@ __all__ = [
     "PossibleDatasetChanges",
     "QuadCounts",
     "QuadDelta",
+    "QuadDump",
     "QuadMatcher",
     "QuadPattern",
     "Query",

@@ -8,8 +8,7 @@ from typing import Any, Protocol, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.model import QueryForm, VariableValues
-from triplewire.broker.model.queries import QuadDump
+from triplewire.broker.model import QuadDump, QueryForm, VariableValues
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
 from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION

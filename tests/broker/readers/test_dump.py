@@ -90,11 +90,21 @@ def test_dump_that_exceeds_the_limit_on_results_is_cut_off(isolation):
         broker.stop()
 
 
+class BytewiseStore:
+    """A store that writes its dumps one byte at a time. Oxigraph does not promise where it splits them."""
+
+    def __init__(self, store):
+        self._store = store
+
+    def dump(self, file, format_, from_graph):
+        for byte in self._store.dump(format=format_, from_graph=from_graph):
+            file.write(bytes([byte]))
+
+
 def test_graph_name_is_added_wherever_oxigraph_splits_its_output():
     graph = NamedNode("a:g")
-    for length in range(8150, 8200):  # Oxigraph's buffer has 8,192 bytes
-        store = Store()
-        store.add(Quad(graph, graph, Literal("." * length), graph))
-        file = io.BytesIO()
-        write_dump(store, frozenset({"a:g", "a:missing"}), file)
-        assert file.getvalue() == store.dump(format=RdfFormat.N_QUADS)
+    store = Store()
+    store.extend(Quad(graph, graph, Literal(text), graph) for text in ("..", " .\n"))
+    file = io.BytesIO()
+    write_dump(BytewiseStore(store), frozenset({"a:g", "a:missing"}), file)
+    assert sorted(file.getvalue().splitlines()) == sorted(store.dump(format=RdfFormat.N_QUADS).splitlines())
