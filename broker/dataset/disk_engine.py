@@ -62,7 +62,8 @@ class DiskStoreManager:
         self._reopen_error_message = ""
         self._last_flushed_sequence_number = -1
         self._failed_write_delta: QuadDelta | None = None  # may be in the files all the same
-        self._sequence_number_before_failure = 0  # the files certainly have the records up to this one
+        # Without a position file, the store's files certainly have the records up to this one.
+        self._sequence_number_before_failure = journal.last_sequence_number
         self._store_lock_path = directory / "store" / "LOCK"  # RocksDB keeps this file open
         self._store_lock_status: os.stat_result | None = self._store_lock_path.stat()
 

@@ -11,10 +11,8 @@ that follows a failed write, and `DurableWriter` recovers it in the usual way.
 from __future__ import annotations
 
 import contextlib
-import gc
 import logging
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pyoxigraph
@@ -38,10 +36,9 @@ from .epochs import JournalEpochHistory, read_sequence_at_last_opening
 from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
 from .persistence import PersistentStorage
 from .quad_count import find_quad_count
+from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
 from .shared_journal_queue import SharedJournalQueue
 from .store_files import (
-    has_journal_records,
-    open_read_only,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -82,15 +79,18 @@ def open_dataset(
         _resume_clock(clock, directory, journal)
         is_on_disk = config.engine == "disk"
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
-        restore_store = _restore_disk_store if is_on_disk else _restore_memory_store
-        store = None
-        with _collect_lack_of_space(is_allowed=allows_full_disk and is_on_disk) as store_errors:
+        if is_on_disk and allows_full_disk:
+            store, is_read_only = _restore_or_read_disk_store(directory, journal, journal_config, clock.read_s())
+        else:
+            restore_store = _restore_disk_store if is_on_disk else _restore_memory_store
             store = restore_store(directory, journal, journal_config, clock.read_s())
-        if store is None:
-            store = _open_disk_store_read_only(directory, journal, store_errors[0])
+            is_read_only = False
         epochs = JournalEpochHistory.plan_new_epoch(directory, journal.last_sequence_number)
-        with _collect_lack_of_space(is_allowed=allows_full_disk):
+        try:
             epochs.save(directory)
+        except StoreError as error:
+            if not (allows_full_disk and is_out_of_space(error)):
+                raise
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
         quad_count = find_quad_count(journal, continued_epoch_id) if is_on_disk and is_state_certain else None
         if quad_count is None:
@@ -114,20 +114,8 @@ def open_dataset(
     )
     dataset = Dataset(store, DeletedQuadTracker(quad_count), storage, deletion_clock=clock)
     if dataset.disk_store_manager is not None:
-        dataset.disk_store_manager.needs_reopening = bool(store_errors)
+        dataset.disk_store_manager.needs_reopening = is_read_only
     return dataset
-
-
-@contextlib.contextmanager
-def _collect_lack_of_space(*, is_allowed: bool) -> Iterator[list[str]]:
-    """Suppress an error from a full disk if that `is_allowed`, and add its message to the provided list."""
-    messages: list[str] = []
-    try:
-        yield messages
-    except (StoreError, OSError) as error:
-        if not (is_allowed and is_out_of_space(error)):
-            raise
-        messages.append(str(error))
 
 
 def describe_missing_journal(directory: Path) -> str:
@@ -185,6 +173,24 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
     return store
 
 
+def _restore_or_read_disk_store(
+    directory: Path, journal: Journal, config: JournalConfig, now: float
+) -> tuple[pyoxigraph.Store, bool]:
+    """Return the on-disk store, and whether it is read-only because the disk has no space."""
+    if _has_journal_records_or_snapshots(directory, journal):
+        store = open_instead_of_rebuilding(directory)
+        if store is not None:
+            return store, True
+    try:
+        return _restore_disk_store(directory, journal, config, now), False
+    except (StoreError, OSError) as error:
+        if not is_out_of_space(error):
+            raise
+        write_error = str(error)
+    # This is outside `except` because the exception refers to the store, which keeps its files open.
+    return open_after_lack_of_space(directory, journal, write_error), True
+
+
 def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> pyoxigraph.Store:
     path = directory / "store"
     position = read_journal_position(directory)
@@ -208,22 +214,6 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, now)
-    return store
-
-
-def _open_disk_store_read_only(directory: Path, journal: Journal, write_error: str) -> pyoxigraph.Store:
-    """Open an on-disk store that cannot be written. Raise `StoreError` unless it has every record of the journal."""
-    gc.collect()  # the files of the failed attempt close when the last reference goes
-    position = read_journal_position(directory)
-    if position is None or not journal.first_sequence_number - 1 <= position.sequence <= journal.last_sequence_number:
-        raise StoreError(write_error)
-    store = open_read_only(directory / "store")
-    with JournalReader(directory, position.sequence) as reader:
-        if store is None or not has_journal_records(store, reader):
-            raise StoreError(write_error)
-    if not position.is_consistent_with_journal:
-        # The store may have deltas that the journal lost. Recovery from this state writes the necessary snapshot.
-        journal.block_appending(write_error)
     return store
 
 

@@ -11,15 +11,13 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
 
 import pyoxigraph
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import named_graphs_of
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.runtime.system import (
@@ -72,26 +70,6 @@ def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRec
     """
     for record in records:
         write_delta(store, record.to_quad_delta())
-
-
-def has_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> bool:
-    """Check whether a store has the effect of the journal's last records, so that replaying them changes nothing."""
-    mismatches: set[object] = set()
-
-    def compare(items: Iterable[Any], is_in_store: Callable[[Any], bool], *, is_expected: bool) -> None:
-        for item in items:
-            if is_in_store(item) == is_expected:
-                mismatches.discard(item)  # the last change of a quad or graph decides
-            else:
-                mismatches.add(item)
-
-    for record in records:
-        delta = record.to_quad_delta()
-        compare(delta.deleted, store.__contains__, is_expected=False)
-        compare(delta.inserted, store.__contains__, is_expected=True)
-        compare(delta.dropped_graphs, store.contains_named_graph, is_expected=False)
-        compare(delta.created_graphs | named_graphs_of(delta.inserted), store.contains_named_graph, is_expected=True)
-    return not mismatches
 
 
 def make_store_error(summary: str, error: Exception) -> StoreError:

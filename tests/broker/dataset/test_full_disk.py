@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+import shutil
 
 import pytest
-from pyoxigraph import Literal, NamedNode, Quad
+from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.faults import fill_disk, small_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.epochs import read_epochs
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.store_files import read_journal_position, write_journal_position
+from triplewire.broker.dataset.read_only_store import open_instead_of_rebuilding
+from triplewire.broker.dataset.store_files import (
+    read_journal_position,
+    remove_journal_position_file,
+    write_journal_position,
+)
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, snapshot_path
@@ -114,6 +120,45 @@ def test_disk_store_that_lacks_a_record_is_not_served(disk):
     filler.unlink()
     with open_on(disk, engine="disk") as dataset:
         assert len(dataset.store) == 10
+
+
+def test_disk_store_is_served_without_a_rebuild_after_its_own_write_has_filled_the_disk(disk):
+    filler = fill_disk(disk, left=3_000_000)
+    with open_on(disk, JournalConfig(), "disk") as dataset:
+        dataset.write_delta(create_delta())
+        dataset.write_snapshot()
+        dataset.write_delta(create_delta())
+        # The record is compressed, so only the store's write fails.
+        quads = (Quad(NamedNode(f"urn:s{n}"), NamedNode("urn:p"), Literal(f"{n:0>1000}")) for n in range(5000))
+        with pytest.raises(StoreError):
+            dataset.write_delta(QuadDelta(frozenset(quads), frozenset()))
+    assert read_journal_position(disk / "data") is None
+    (disk / "more").write_bytes(bytes(shutil.disk_usage(disk).free))
+    with open_on(disk, engine="disk") as dataset:
+        assert len(dataset.store) == 2
+        assert dataset.disk_store_manager.needs_reopening
+        filler.unlink()
+        dataset.run_maintenance()
+        dataset.write_delta(create_delta())
+        assert not dataset.health_problems()
+    with open_on(disk, engine="disk") as dataset:
+        assert len(dataset.store) == 3
+
+
+@pytest.mark.parametrize("change", ["add", "replace", "create graph"])
+def test_disk_store_with_a_trace_of_a_failed_write_is_not_served(disk, change):
+    write_two_snapshots(disk, "disk")
+    store = Store(str(disk / "data" / "store"))
+    if change == "create graph":
+        store.add_graph(NamedNode("urn:g"))
+    else:
+        if change == "replace":
+            store.remove(next(iter(store)))
+        store.extend(create_delta().inserted)
+    del store
+    remove_journal_position_file(disk / "data")
+    fill_disk(disk)
+    assert open_instead_of_rebuilding(disk / "data") is None
 
 
 def test_disk_store_gets_a_snapshot_before_the_first_write_after_a_power_loss(disk, monkeypatch):

@@ -1,0 +1,80 @@
+"""Opening the on-disk store at a start for which the disk has no space.
+
+RocksDB can open its files read-only without writing. But the journal cannot be replayed into them then, so they are
+served only if they prove to have its records already. That is the usual case, because the store gets each record right
+after the journal, and a write that fails for lack of space seldom leaves a trace.
+"""
+
+from __future__ import annotations
+
+import gc
+import shutil
+from pathlib import Path
+
+import pyoxigraph
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.quad_lines import format_graph_name, parse_graph_name, parse_quads
+from triplewire.broker.journal.recovery import NetDatasetChange, rebuild_dataset
+
+from .store_files import open_read_only, read_journal_position
+
+# Loading needs temporary files, so a rebuild may take this many times the space of the old files, besides their own.
+_REBUILD_SPACE_FACTOR = 2
+
+
+def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
+    """Open a store read-only if a failed write has put it in doubt, and the disk may be too full for a rebuild.
+
+    Return None in any other case, and if the store differs from the journal's dataset.
+    """
+    path = directory / "store"
+    if read_journal_position(directory) is not None or not (path / "CURRENT").exists():
+        return None
+    if shutil.disk_usage(path).free > _REBUILD_SPACE_FACTOR * sum(file.stat().st_size for file in path.iterdir()):
+        return None
+    store = open_read_only(path)
+    return store if store is not None and _has_whole_dataset(store, directory) else None
+
+
+def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str) -> pyoxigraph.Store:
+    """Open a store read-only that could not be opened for writing.
+
+    Raises:
+        StoreError: The store lacks a record of the journal. The description is `write_error`.
+    """
+    gc.collect()  # the files of the failed attempt close when the last reference goes
+    position = read_journal_position(directory)
+    if position is None or not journal.first_sequence_number - 1 <= position.sequence <= journal.last_sequence_number:
+        raise StoreError(write_error)
+    store = open_read_only(directory / "store")
+    if store is None or not _has_records_after(store, journal, position.sequence):
+        raise StoreError(write_error)
+    if not position.is_consistent_with_journal:
+        # The store may have deltas that the journal lost. Recovery from this state writes the necessary snapshot.
+        journal.block_appending(write_error)
+    return store
+
+
+def _has_whole_dataset(store: pyoxigraph.Store, directory: Path) -> bool:
+    dataset = rebuild_dataset(directory)
+    quad_count = 0
+    for chunk in dataset.nquads_chunks():
+        for quad in parse_quads(chunk):
+            if quad not in store:
+                return False
+            quad_count += 1
+    return quad_count == len(store) and set(dataset.graphs) == set(map(format_graph_name, store.named_graphs()))
+
+
+def _has_records_after(store: pyoxigraph.Store, journal: Journal, sequence: int) -> bool:
+    change = NetDatasetChange()
+    with journal.read(sequence) as records:
+        for record in records:
+            change.apply_record(record)
+    for line, is_present in change.is_present_by_nquads_line.items():
+        if (next(parse_quads(line)) in store) != is_present:
+            return False
+    graphs = change.is_present_by_graph.items()
+    return all(store.contains_named_graph(parse_graph_name(graph)) == is_present for graph, is_present in graphs)
