@@ -21,6 +21,9 @@ from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
 from support.subsets import MiddleTier, Part
 
+from triplewire.broker.config import StoreConfig
+from triplewire.broker.runtime.disk_space import is_nearly_full
+
 # `--hypothesis-profile=full` is read after this.
 settings.load_profile("quick")
 
@@ -200,6 +203,14 @@ def pytest_sessionstart(session):
     """Disable garbage collection while tests are collected, where it takes a sixth of the time."""
     if not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller collects nothing
         gc.disable()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _require_disk_space(tmp_path_factory):
+    """End the run with one message on a nearly full disk, where every broker with data would be `degraded`."""
+    folder = tmp_path_factory.getbasetemp()
+    if is_nearly_full(folder, StoreConfig().min_free_bytes):
+        pytest.exit(f"the disk of {folder} is nearly full: free some space, or set TMPDIR")
 
 
 def pytest_collection_finish():
