@@ -1,6 +1,6 @@
 """The entry point of the `triplewire` command.
 
-Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usage, 3 cannot connect, 130 interrupted.
+Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usage, 3 no response, 130 interrupted.
 `COMMANDS_BY_HELP_SECTION` names each command's module, which is imported when the command is used.
 """
 
@@ -169,7 +169,8 @@ def run(arguments: list[str]) -> int:
     except click.UsageError as error:
         error.show()
         return EXIT_USAGE
-    except (click.Abort, KeyboardInterrupt):
+    except (click.Abort, KeyboardInterrupt) as interruption:
+        _print_notes(interruption)
         return EXIT_INTERRUPTED
     except BrokenPipeError:  # the reader has closed the pipe, as `head` does
         discard_output()
@@ -178,8 +179,6 @@ def run(arguments: list[str]) -> int:
         return _report_error(error, EXIT_USAGE)
     except ConnectionLost as error:
         return _report_error(error, EXIT_UNREACHABLE)
-    except BrokerRefused as error:
-        return _report_error(_describe_refusal(error), EXIT_REFUSED)
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
         return _report_error(error, EXIT_REFUSED)
     return result if isinstance(result, int) else 0
@@ -209,11 +208,22 @@ def _describe_refusal(error: BrokerRefused) -> str:
     return error.description if starts_with_code else str(error)
 
 
-def _report_error(error: Exception | str, code: int) -> int:
+def _describe_error(error: Exception) -> str:
+    if isinstance(error, BrokerRefused):
+        return _describe_refusal(error)
+    return error.message if isinstance(error, click.ClickException) else str(error)
+
+
+def _report_error(error: Exception, code: int) -> int:
     from .prefixes import escape_control_characters
 
     for problem in error.errors if isinstance(error, InvalidSettings) else [error]:
-        message = problem.message if isinstance(problem, click.ClickException) else str(problem)
-        line = redact_url_credentials(" ".join(message.split()))
+        line = redact_url_credentials(" ".join(_describe_error(problem).split()))
         print(f"triplewire: {escape_control_characters(line)}", file=sys.stderr)
+    _print_notes(error)
     return code
+
+
+def _print_notes(error: BaseException) -> None:
+    for note in getattr(error, "__notes__", ()):
+        print(f"triplewire: {note}", file=sys.stderr)

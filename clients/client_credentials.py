@@ -73,7 +73,7 @@ class ClientCredentials:
             configuration directory.
         remember: Whether to use `file` at all.
         settings: Timeouts, retries and TLS options.
-        transport: An httpx transport, for tests.
+        transport: An httpx transport to send the requests with.
         now: The monotonic clock, for tests.
         clock: The wall clock, for tests.
 
@@ -433,7 +433,12 @@ def resolve_authorization(
 
 
 def create_broker_credentials(
-    identity: str, url: str, settings: ClientSettings | None, file: str | PathLike[str] | None = None
+    identity: str,
+    url: str,
+    settings: ClientSettings | None,
+    file: str | PathLike[str] | None = None,
+    *,
+    transport: httpx.BaseTransport | None = None,
 ) -> ClientCredentials:
     """Return the credentials of `identity` at a broker, or at several whose URLs are separated by commas.
 
@@ -443,4 +448,4 @@ def create_broker_credentials(
     brokers = [EndpointUrls.from_url(broker_url) for broker_url in BrokerFailover(url).urls]
     register_urls = ",".join(broker.oauth_register for broker in brokers)
     token_urls = ",".join(broker.oauth_token for broker in brokers)
-    return ClientCredentials(identity, register_urls, token_urls, file=file, settings=settings)
+    return ClientCredentials(identity, register_urls, token_urls, file=file, settings=settings, transport=transport)

@@ -56,6 +56,11 @@ def create_http_client(
     return httpx.Client(timeout=timeout, auth=auth, headers=headers, transport=transport, trust_env=False)
 
 
+def create_http_transport(*, ca_file: str | None, verify: bool) -> httpx.BaseTransport:
+    """Create the transport that `create_http_client` would use, for a caller that wraps it."""
+    return _RoutingTransport(_Routes(httpx.HTTPTransport, ca_file, verify, _DEFAULT_LIMITS))
+
+
 def create_async_http_client(
     *,
     timeout: httpx.Timeout | float | None = _DEFAULT_TIMEOUT_S,

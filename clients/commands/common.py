@@ -29,7 +29,9 @@ from triplewire.clients.protocol.authorization import Authorization, as_token_so
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls, find_responding_broker, split_urls
+from .broker_requests import BrokerRequests
 from .help import SectionOption
+from .waiting import WaitingTransport
 
 C = TypeVar("C", bound="Callable[..., object]")
 
@@ -37,6 +39,7 @@ DEFAULT_BROKER_URL = "http://localhost:8000"
 ADMINISTRATOR_HINT = "give the broker's directory with --data, or an administrator with --identity"
 BROKER_OR_ENDPOINT_HELP = "The broker, or one SPARQL endpoint."
 _SPARQL_FILE_NAME_PATTERN = re.compile(r"[\w./~-]+\.(?:rq|ru|sparql)")
+_MAX_TIMEOUT_S = 1_000_000  # sockets do not take much more
 _access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
 
 
@@ -109,10 +112,11 @@ def owner_directory_option(command: C) -> C:
 
 @dataclass(frozen=True, slots=True)
 class CredentialAndTlsOptions:
-    """The credentials and TLS options that were given on the command line.
+    """The credentials, TLS options and time limit that were given on the command line.
 
     Attributes:
         listed_urls: All brokers of `--url`, after one has been chosen. Any of them may issue the tokens.
+        timeout_s: The value of `--timeout`, if it was given.
     """
 
     client_id: str | None = None
@@ -120,15 +124,26 @@ class CredentialAndTlsOptions:
     ca_file: str | None = None
     insecure: bool = False
     listed_urls: tuple[str, ...] = ()
+    timeout_s: float | None = None
 
-    def apply_tls_options(self, settings: ClientSettings | None = None) -> ClientSettings:
-        """Return `settings`, or the default settings, with the TLS options applied."""
+    def build_settings(self, settings: ClientSettings | None = None) -> ClientSettings:
+        """Return `settings`, or the default settings, with the TLS options and the time limit applied."""
         settings = settings or ClientSettings()
         return replace(
             settings,
             ca_file=self.ca_file or settings.ca_file,
             verify=settings.verify and not self.insecure,
+            timeout_s=self.timeout_s or settings.timeout_s,
         )
+
+    def limit_wait(self, default_s: float) -> CredentialAndTlsOptions:
+        """Return these options with a time limit, for a command that checks whether the broker responds."""
+        return replace(self, timeout_s=self.timeout_s or default_s)
+
+    def create_requests(self, url: str, defaults: ClientSettings | None = None) -> BrokerRequests:
+        """Create a sender of HTTP requests to the broker at `url`."""
+        update_url = EndpointUrls.from_url(url).update
+        return BrokerRequests(update_url, self.build_settings(defaults), self.create_token_source(url), self.timeout_s)
 
     def create_token_source(self, url: str) -> Authorization | None:
         """Return a supplier of bearer tokens from `--token`, or else from `--identity`, or None without either."""
@@ -145,7 +160,10 @@ class CredentialAndTlsOptions:
         """Return the OAuth client credentials with which the client ID from `--identity` gets tokens from a broker."""
         assert self.client_id is not None  # The calling command requires the option.
         urls = dict.fromkeys([*split_urls(url), *self.listed_urls])
-        return create_broker_credentials(self.client_id, ",".join(urls), self.apply_tls_options())
+        settings = self.build_settings()
+        # Of several brokers, one that does not respond must give way to the next.
+        transport = WaitingTransport(settings, self.timeout_s) if len(urls) == 1 else None
+        return create_broker_credentials(self.client_id, ",".join(urls), settings, transport=transport)
 
 
 def credential_and_tls_options(command: C) -> C:
@@ -183,16 +201,42 @@ def credential_and_tls_options(command: C) -> C:
     return decorated
 
 
+def timeout_option(command: C) -> C:
+    """Add `--timeout` to the `access` that a decorator above this one passes to the command."""
+
+    @functools.wraps(command)
+    def with_timeout(*args: Any, access: CredentialAndTlsOptions, timeout: float | None, **given: Any) -> object:
+        if timeout is not None and not 0 < timeout <= _MAX_TIMEOUT_S:
+            raise click.BadParameter(f"must be above 0, and at most {_MAX_TIMEOUT_S}", param_hint="--timeout")
+        return command(*args, access=replace(access, timeout_s=timeout), **given)
+
+    option = click.option(
+        "--timeout",
+        cls=SectionOption,
+        section="Waiting",
+        envvar="TRIPLEWIRE_TIMEOUT",
+        show_envvar=True,
+        type=float,
+        metavar="SECONDS",
+        help="Give up if the broker takes longer to respond to a request.",
+    )
+    decorated: C = apply_click_options((option,), with_timeout)
+    return decorated
+
+
 def fetch_authorization_headers(url: str, access: CredentialAndTlsOptions) -> dict[str, str]:
     """Return the headers that authorize one request to the broker at `url`. They are empty without credentials."""
     token = as_token_source(access.create_token_source(url)).token().text
     return {"Authorization": f"Bearer {token}"} if token else {}
 
 
-def find_owner_access(data: Path) -> tuple[str, CredentialAndTlsOptions]:
-    """Return the URL of the broker that runs on a directory, and its owner's credentials, or raise `ConfigError`."""
+def find_owner_access(data: Path, access: CredentialAndTlsOptions) -> tuple[str, CredentialAndTlsOptions]:
+    """Return the URL of the broker that runs on a directory, and its owner's credentials, or raise `ConfigError`.
+
+    Of `access`, only the time limit is kept.
+    """
     owner = OwnerFile.find_running_broker(data)
-    return owner.url, CredentialAndTlsOptions(token=owner.key or None)
+    return owner.url, CredentialAndTlsOptions(token=owner.key or None, timeout_s=access.timeout_s)
 
 
 def choose_broker(url: str, access: CredentialAndTlsOptions) -> tuple[str, CredentialAndTlsOptions]:
@@ -200,7 +244,7 @@ def choose_broker(url: str, access: CredentialAndTlsOptions) -> tuple[str, Crede
     urls = split_urls(url)
     if len(urls) == 1:
         return url, access
-    return find_responding_broker(urls, access.apply_tls_options()), replace(access, listed_urls=tuple(urls))
+    return find_responding_broker(urls, access.build_settings()), replace(access, listed_urls=tuple(urls))
 
 
 def require_one_broker(url: str) -> None:
@@ -217,7 +261,7 @@ def choose_load_target(
         return *choose_broker(url, access), None
     if engine is None:
         with suppress(ConfigError):
-            return *find_owner_access(data), None
+            return *find_owner_access(data, access), None
     return url, access, data
 
 
@@ -226,7 +270,7 @@ def broker_options(
     check_url: Callable[[str], object] = EndpointUrls.from_url,
     several_urls: SeveralUrls = SeveralUrls.CHOOSE,
 ) -> Callable[[C], C]:
-    """Return a decorator that adds `--url` with the credentials, and `--data` as the owner's alternative to both.
+    """Return a decorator that adds `--url` with the credentials, `--data` as the owner's alternative, and `--timeout`.
 
     The command gets the parameters `url` and `access`.
     """
@@ -235,7 +279,7 @@ def broker_options(
         @functools.wraps(command)
         def with_broker(*, data: Path | None, url: str, access: CredentialAndTlsOptions, **options: Any) -> object:
             if data is not None:
-                url, access = find_owner_access(data)
+                url, access = find_owner_access(data, access)
                 # Like --url, it overrides the address in a profile, which must never get the owner's key.
                 click.get_current_context().set_parameter_source("url", ParameterSource.COMMANDLINE)
             elif several_urls is SeveralUrls.CHOOSE:
@@ -244,7 +288,12 @@ def broker_options(
                 require_one_broker(url)
             return command(url=url, access=access, **options)
 
-        options = (broker_url_option(url_help, check=check_url), owner_directory_option, credential_and_tls_options)
+        options = (
+            broker_url_option(url_help, check=check_url),
+            owner_directory_option,
+            credential_and_tls_options,
+            timeout_option,
+        )
         decorated: C = apply_click_options(options, with_broker)
         return decorated
 
@@ -252,7 +301,8 @@ def broker_options(
 
 
 def login_options(command: C) -> C:
-    """Add a required `--identity`, `--ca` and `--insecure`, passed to the command as `access`."""
+    """Add a required `--identity`, `--ca`, `--insecure` and `--timeout`, passed to the command as `access`."""
+    command = timeout_option(command)
 
     @functools.wraps(command)
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:

@@ -7,13 +7,14 @@ import re
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, TypeVar
 from urllib.parse import quote
 
 import click
 
-from triplewire.broker.errors import ConnectionLost, format_reason
-from triplewire.clients.protocol.authorization import as_token_source
+from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
 from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions, broker_options, format_count
@@ -148,31 +149,22 @@ def _request_pages(
         ConnectionLost: The broker cannot be reached.
         click.ClickException: The broker has answered with an error, or not with the expected JSON.
     """
-    import httpx
-
-    from triplewire.broker.outbound.http import create_http_client
-
-    tokens = as_token_source(access.create_token_source(url))
-    settings = access.apply_tls_options()
-    timeout = httpx.Timeout(settings.timeout_s, read=None)  # a page of updates can take long
-    with create_http_client(ca_file=settings.ca_file, verify=settings.verify, timeout=timeout) as http:
+    is_read = method == "GET"
+    page_url = f"{url.rstrip('/')}/connectors/{path}"
+    with access.create_requests(url, None if is_read else ClientSettings(retries=0)) as requests:
         for first_page in ranges or [{}]:
             parameters: Mapping[str, int] | None = first_page
             while parameters is not None:
-                token = tokens.token().text
-                headers = {"Authorization": f"Bearer {token}"} if token else {}
+                query = tuple((name, str(value)) for name, value in parameters.items())
+                reply = requests.send(HttpRequestStep(method, page_url, query, is_safe_to_retry=is_read))
                 try:
-                    response = http.request(
-                        method, f"{url.rstrip('/')}/connectors/{path}", params=parameters, headers=headers
-                    )
-                    document = response.json()
-                    if response.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
+                    document = json.loads(reply.body)
+                    if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
                         raise click.ClickException(f"{document['error_description']}; {ADMINISTRATOR_HINT}")
-                    if not response.is_success:
+                    if not 200 <= reply.status < 300:
                         raise click.ClickException(document["error_description"])
                     parameters = document.get("next")
-                except (httpx.HTTPError, httpx.InvalidURL) as error:
-                    raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
                 except (ValueError, KeyError, TypeError, AttributeError):
-                    raise click.ClickException(f"{url} answered {response.status_code} {response.text:.200}") from None
+                    text = reply.body[:200].decode(errors="replace")
+                    raise click.ClickException(f"{url} answered {reply.status} {text}") from None
                 yield document

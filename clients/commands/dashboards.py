@@ -18,10 +18,10 @@ from triplewire.clients.dashboards.files import MAX_BYTES, TOO_LARGE, check_file
 from triplewire.clients.dashboards.store import ID_PATTERN, DashboardStore, StoredDashboard
 from triplewire.clients.dashboards.syntax import find_syntax_errors
 from triplewire.clients.prefixes import escape_control_characters
-from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions, broker_options
 from .help import SectionedCommand, format_examples
+from .sparql_client import create_client
 
 _SUFFIX_PATTERN = re.compile(r"(\.dashboard)?\.json$", re.IGNORECASE)
 _ID_RULE = "an ID has up to 100 ASCII letters, digits, _, . and -, and starts with a letter or a digit"
@@ -44,8 +44,7 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def with_store(*, url: str, access: CredentialAndTlsOptions, **options: Any) -> None:
-        authorization = access.create_token_source(url)
-        with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
+        with create_client(url, access) as client:
             command(store=DashboardStore(client), **options)
 
     return broker_options()(with_store)

@@ -34,6 +34,7 @@ from .common import (
     credential_and_tls_options,
     find_owner_access,
     format_count,
+    timeout_option,
     url_option,
 )
 from .export_content import ExportContent
@@ -51,6 +52,7 @@ _STANDARD_OUTPUT_NAMES = (Path("-"), Path("/dev/stdout"))
 )
 @url_option
 @credential_and_tls_options
+@timeout_option
 @click.option(
     "--data",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
@@ -132,12 +134,9 @@ class _Source:
             from triplewire.broker.server.backup.settings import BackupSettings
 
             return STANDARD_PREFIXES | BackupSettings.load(config_path, (), None).config.sparql.prefixes
-        from triplewire.clients.sparql import SparqlClient  # slow to import, and N-Quads need no prefixes
+        from .sparql_client import create_client  # slow to import, and N-Quads need no prefixes
 
-        settings = self.access.apply_tls_options()
-        with SparqlClient(
-            self.url, settings=settings, authorization=self.access.create_token_source(self.url)
-        ) as client:
+        with create_client(self.url, self.access) as client:
             return client.prefixes() or STANDARD_PREFIXES
 
     def read(self, selection: Selection) -> Iterator[bytes]:
@@ -152,7 +151,7 @@ def _find_source(url: str, access: CredentialAndTlsOptions, data: Path | None) -
         return _Source(*choose_broker(url, access), None)
     directory = data if has_journal(data) else None
     with suppress(ConfigError):
-        return _Source(*find_owner_access(data), directory)
+        return _Source(*find_owner_access(data, access), directory)
     if directory is None:
         raise ConfigError(f"{data} has no journal, and no broker is running on it")
     return _Source(None, access, directory)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import TypeAlias
 
@@ -13,8 +12,7 @@ from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, GraphNotFound, StoreError
 from triplewire.broker.wire.media import N_QUADS, bare_media_type
 from triplewire.clients.protocol.addresses import EndpointUrls
-from triplewire.clients.protocol.flows import HttpRequestFlows, HttpRequestStep
-from triplewire.clients.protocol.http_drivers import HttpDriver
+from triplewire.clients.protocol.flows import HttpRequestStep
 
 from .common import CredentialAndTlsOptions
 
@@ -34,14 +32,12 @@ def download_quads(url: str, access: CredentialAndTlsOptions, graph: Selection) 
     graph_store_url = EndpointUrls.from_url(url).graph_store
     parameters = (("export", selection),)
     call = HttpRequestStep("GET", graph_store_url, parameters, is_safe_to_retry=True, is_response_streamed=True)
-    settings = access.apply_tls_options()
-    flows = HttpRequestFlows(settings, access.create_token_source(url))
-    with closing(HttpDriver(settings)) as driver:
-        reply = driver.run_flow(flows.request_or_raise(call, N_QUADS.media_type))
+    with access.create_requests(url) as requests:
+        reply = requests.driver.run_flow(requests.flows.request_or_raise(call, N_QUADS.media_type))
         if bare_media_type(reply.headers.get("content-type")) != N_QUADS.media_type:
             raise BrokerMisbehaved(f"{graph_store_url} did not respond with N-Quads")
         try:
-            yield from driver.iter_response_body(reply)
+            yield from requests.driver.iter_response_body(reply)
         except ConnectionLost as error:
             raise ConnectionLost(
                 f"the export was cut off, and nothing was written: {error}. If it exceeds limits.query_s or "

@@ -18,6 +18,7 @@ from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions
+from .sparql_client import create_client
 
 
 class GraphResolver:
@@ -81,9 +82,7 @@ def resolve_graph_option(name: str | None, url: str | None, access: CredentialAn
         return None
     if url is None or find_prefix(name) is None:
         return GraphResolver(None).resolve(name)
-    with SparqlClient(
-        url, settings=access.apply_tls_options(), authorization=access.create_token_source(url)
-    ) as client:
+    with create_client(url, access) as client:
         return GraphResolver(client).resolve(name)
 
 

@@ -18,8 +18,8 @@ from triplewire.clients.auth.invitations import InvitationFlows
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.flows import HttpFlow
 from triplewire.clients.protocol.http_drivers import HttpDriver
-from triplewire.clients.settings import ClientSettings
 
+from .broker_requests import noting_doubt
 from .common import (
     ADMINISTRATOR_HINT,
     CredentialAndTlsOptions,
@@ -28,6 +28,7 @@ from .common import (
     make_click_validation_callback,
 )
 from .help import SectionedCommand, format_examples
+from .waiting import WaitingTransport
 
 _ROLE_DESCRIPTIONS = {"viewer": "a viewer", "editor": "an editor", "admin": "an administrator"}
 _TIME_KEY_BY_STATE = {"open": "expires_at", "expired": "expires_at", "accepted": "accepted_at", "revoked": "revoked_at"}
@@ -39,11 +40,10 @@ class _Administrator:
 
     base_url: str
     flows: InvitationFlows
-    settings: ClientSettings
+    driver: HttpDriver
 
     def run(self, flow: HttpFlow[Any]) -> Any:
-        with closing(HttpDriver(self.settings)) as driver:
-            return driver.run_flow(flow)
+        return self.driver.run_flow(flow)
 
 
 def _administrator_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -56,9 +56,10 @@ def _administrator_options(command: Callable[..., None]) -> Callable[..., None]:
         if authorization is None:
             raise click.UsageError(f"the broker must run with --secure; {ADMINISTRATOR_HINT}")
         base_url = addresses.oauth_token.removesuffix("oauth/token")
-        settings = access.apply_tls_options()
+        settings = access.build_settings()
         flows = InvitationFlows(base_url, settings, authorization)
-        command(administrator=_Administrator(base_url, flows, settings), **options)
+        with closing(HttpDriver(settings, transport=WaitingTransport(settings, access.timeout_s))) as driver:
+            command(administrator=_Administrator(base_url, flows, driver), **options)
 
     return broker_options()(with_administrator)
 
@@ -99,7 +100,8 @@ def invite(
     role = "admin" if admin else "editor" if editor else "viewer"
     route = "operations" if admin and dashboard is None else _build_route(dashboard)
     flow = administrator.flows.invite(name, role, math.ceil(expires.total_seconds()))
-    invitation = administrator.run(flow)
+    with noting_doubt():
+        invitation = administrator.run(flow)
     page_url = (page_url or invitation["page_url"] or administrator.base_url).partition("#")[0].rstrip("/")
     # Browsers send a fragment to no server, not even as a Referer.
     click.echo(f"{page_url}/#{route}{'&' if '?' in route else '?'}invitation={invitation['code']}")
@@ -135,7 +137,8 @@ def invitations(administrator: _Administrator) -> None:
 @_administrator_options
 def uninvite(administrator: _Administrator, name: str) -> None:
     """Revoke an invitation. The person's link, session and subscriptions end immediately."""
-    administrator.run(administrator.flows.revoke(name))
+    with noting_doubt():
+        administrator.run(administrator.flows.revoke(name))
     click.echo(f"{name} no longer has access", err=True)
 
 

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http import HTTPStatus
 
 import click
 
 from triplewire.broker.config import PathsConfig
-from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, format_reason
+from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
+from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.settings import ClientSettings
 
-from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions, fetch_authorization_headers
+from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions
 
 journal_path_option = click.option(
     "--path", default=PathsConfig().journal, show_default=True, help="The broker's paths.journal."
@@ -26,37 +30,31 @@ class JournalEndpoint:
     access: CredentialAndTlsOptions
     missing_reason: str = "is too old for this command, or has another paths.journal (--path)"
 
-    def post(self, subpath: str, content: bytes = b"", headers: Mapping[str, str] | None = None) -> bytes:
-        """Post to a path below the journal, and return the response's body, however long the broker takes.
+    def post(
+        self, subpath: str, content: bytes = b"", headers: Mapping[str, str] | None = None, *, is_read: bool = False
+    ) -> bytes:
+        """Post to a path below the journal, and return the response's body. `is_read` says that nothing changes.
 
         Raises:
             ConnectionLost: The broker cannot be reached, or its response was lost.
             BrokerRefused, BrokerMisbehaved, click.ClickException: The broker has not done what was asked.
         """
-        import httpx
-
-        from triplewire.broker.outbound.http import create_http_client
-
-        headers = {**fetch_authorization_headers(self.url, self.access), **(headers or {})}
-        settings = self.access.apply_tls_options()
-        timeout = httpx.Timeout(settings.timeout_s, read=None)
-        try:
-            with create_http_client(timeout=timeout, ca_file=settings.ca_file, verify=settings.verify) as http:
-                response = http.post(f"{self.url.rstrip('/')}{self.path}{subpath}", content=content, headers=headers)
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
-            raise ConnectionLost(f"{self.url} can't be reached: {format_reason(error)}") from error
-        if response.is_success:
-            return response.content
-        if response.status_code in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:
+        url = f"{self.url.rstrip('/')}{self.path}{subpath}"
+        call = HttpRequestStep("POST", url, headers=headers or {}, body=content, is_safe_to_retry=is_read)
+        with self.access.create_requests(self.url, None if is_read else ClientSettings(retries=0)) as requests:
+            reply = requests.send(call)
+        if 200 <= reply.status < 300:
+            return reply.body
+        if reply.status in {HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}:
             raise click.ClickException(f"{self.url} {self.missing_reason}")
         try:
-            document = response.json()
+            document = json.loads(reply.body)
             code, description = document["error"], document["error_description"]
         except (ValueError, KeyError, TypeError):
-            raise self.describe_wrong_response(response.content, response.status_code) from None
-        if response.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
+            raise self.describe_wrong_response(reply.body, reply.status) from None
+        if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
             raise click.ClickException(f"{description}; {ADMINISTRATOR_HINT}")
-        raise BrokerRefused(code, response.status_code, description)
+        raise BrokerRefused(code, reply.status, description)
 
     def describe_wrong_response(self, body: bytes, status: int = 200) -> BrokerMisbehaved:
         """Build the error for a response that no broker would send, such as a proxy's page."""

@@ -22,11 +22,13 @@ from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
+from .broker_requests import may_be_applied
 from .common import (
     CredentialAndTlsOptions,
     choose_load_target,
     credential_and_tls_options,
     format_count,
+    timeout_option,
     url_option,
     warn_of_expired_times,
 )
@@ -35,6 +37,7 @@ from .graph_options import resolve_graph_option
 from .help import SectionedCommand, format_examples
 from .literal_warnings import find_literal_warnings
 from .load_files import READ_ERRORS, FilePreparer, suggest_skipping
+from .sparql_client import create_client
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
 _NO_GRAPH_STORE_STATUSES = (404, 405, 415, 501)
@@ -62,6 +65,7 @@ def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[
 )
 @url_option
 @credential_and_tls_options
+@timeout_option
 @click.option(
     "--data",
     type=click.Path(path_type=Path),
@@ -143,9 +147,7 @@ def load(  # noqa: PLR0917 - one for each option
                 quad_count = load_into_directory(formats, data, engine, graph, advance)
                 print(f"loaded into {data}, which now has {format_count(quad_count, 'triple')}", file=sys.stderr)
             else:
-                settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
-                authorization = access.create_token_source(url)
-                with SparqlClient(url, settings=settings, authorization=authorization) as client:
+                with create_client(url, access, ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY)) as client:
                     _load_into_broker(formats, client, graph, batch_bytes, advance)
         if skip_invalid:
             print(f"{format_count(preparer.skipped_count, 'invalid statement')} skipped", file=sys.stderr)
@@ -173,8 +175,9 @@ def _load_into_broker(
                 f"{file.name}: {describe_parse_error(error)}; {loaded} triples were loaded before"
                 + suggest_skipping(error, format_)
             ) from error
-        except (KeyboardInterrupt, ClientError):
-            print(f"{file.name}: {loaded} triples were loaded before the interruption", file=sys.stderr)
+        except (KeyboardInterrupt, ClientError) as error:
+            doubtful = f", and perhaps the next {batch.triple_count}" if may_be_applied(error) else ""
+            print(f"{file.name}: {loaded} triples were loaded before the interruption{doubtful}", file=sys.stderr)
             raise
     print(f"{loaded} triples loaded", file=sys.stderr)
     warn_of_expired_times(client.expired_time_count)

@@ -139,12 +139,12 @@ def _create_server(
     if profile is None:
         assert url is not None  # Without a profile, --url always applies.
         application = None
-        settings = access.apply_tls_options()
+        settings = access.build_settings()
         authorization = access.create_token_source(url)
         base = url
     else:
         application = JsapRequestBuilder(profile)
-        settings = access.apply_tls_options(application.resolve_settings(None))
+        settings = access.build_settings(application.resolve_settings(None))
         authorization = application.resolve_authorization(
             access.create_static_token_source(), access.client_id, settings
         )

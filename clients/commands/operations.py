@@ -46,7 +46,7 @@ class SparqlText:
     def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
         """Return the client's settings and token source. Tokens come from the broker at the HTTP `url`."""
         return {
-            "settings": access.apply_tls_options(),
+            "settings": access.build_settings(),
             "authorization": access.create_token_source(url),
         }
 
@@ -85,7 +85,7 @@ class ProfileEntry:
 
     def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
         """Return the client's settings and token source. The command line takes precedence over the profile."""
-        settings = access.apply_tls_options(self.builder.resolve_settings(None))
+        settings = access.build_settings(self.builder.resolve_settings(None))
         if self.is_url_given and not self.builder.profile.oauth.enable:
             authorization = access.create_token_source(url)
         else:

@@ -31,6 +31,7 @@ from .help import SectionedCommand, format_examples
 from .point_edits import EditOptions, edit_options
 from .point_keys import KeyExpander, parse_keys
 from .query import print_table
+from .sparql_client import create_client
 
 _FORMATS = {
     "json": QueryResultsFormat.JSON,
@@ -140,8 +141,7 @@ def points(
         raise click.UsageError("give the NAME of a history; `triplewire points` lists them")
     if format_ is None and not is_terminal():
         format_ = "tsv"
-    tokens = access.create_token_source(url)
-    with SparqlClient(url, settings=access.apply_tls_options(), authorization=tokens) as client:
+    with create_client(url, access) as client:
         if name is None:
             _print_histories(client.histories(), format_)
             return

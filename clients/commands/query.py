@@ -6,7 +6,6 @@ import json
 import shutil
 import sys
 from collections.abc import Sequence
-from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import IO
@@ -17,10 +16,14 @@ from triplewire.broker.errors import ConnectionLost, RequestError
 from triplewire.broker.model import Bindings, QuadCounts, Query
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import TermFormatter, needs_broker_prefixes
-from triplewire.clients.protocol.flows import HttpRequestFlows, QueryResults, build_update_request
-from triplewire.clients.protocol.http_drivers import HttpDriver
-from triplewire.clients.sparql import SparqlClient
+from triplewire.clients.protocol.flows import (
+    HttpReply,
+    QueryResults,
+    build_update_request,
+    parse_update_receipt,
+)
 
+from .broker_requests import BrokerRequests
 from .common import (
     BROKER_OR_ENDPOINT_HELP,
     CredentialAndTlsOptions,
@@ -33,6 +36,7 @@ from .common import (
 from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .operations import BrokerUpdate, ProfileEntry, SparqlText, operation_options, override_query_dataset
+from .sparql_client import CommandClient, create_client
 
 RESULT_FORMATS = {
     "json": media.JSON_RESULTS_FORMAT,
@@ -76,7 +80,7 @@ def query(  # noqa: PLR0917 - one for each option
     --format chooses another format.
     """
     request = source.build_query(url)
-    with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
+    with CommandClient(request.url, access.timeout_s, **source.resolve_client_options(url, access)) as client:
         operation = override_query_dataset(request.operation, default_graphs, named_graphs, GraphResolver(client))
         if format_ is None and is_terminal():
             results = client.query(operation, request.http_method, endpoint=request.url)
@@ -154,7 +158,7 @@ def update(
     if using or using_named:
         if isinstance(source, BrokerUpdate) or operation.call is not None:
             raise click.UsageError("a named update has its own graphs, so --run excludes --using-graph")
-        with SparqlClient(source.locate_queries(url), **options) as client:
+        with CommandClient(source.locate_queries(url), access.timeout_s, **options) as client:
             resolver = GraphResolver(client)
             using, using_named = resolver.resolve_all(using), resolver.resolve_all(using_named)
         operation = replace(operation, using_graphs=using, using_named_graphs=using_named)
@@ -165,19 +169,21 @@ def update(
     warns_if_unchanged = isinstance(source, BrokerUpdate)
     if shows_counts or warns_if_unchanged:
         http_request = replace(http_request, query_params=(*http_request.query_params, ("quads", "count")))
-    with closing(HttpDriver(options["settings"])) as driver:
-        reply = driver.run_flow(HttpRequestFlows(**options).request_or_raise(http_request, "application/json"))
+    with BrokerRequests(request.url, timeout_s=access.timeout_s, **options) as requests:
+        reply = requests.driver.run_flow(requests.flows.write(http_request))
     if shows_counts:
-        counts = _read_quad_counts(reply.body)
+        counts = _read_quad_counts(reply)
         print("update applied" if counts is None else f"{counts.added:,} added, {counts.removed:,} removed")
-    elif warns_if_unchanged and _read_quad_counts(reply.body) == QuadCounts(0, 0):
+    elif warns_if_unchanged and _read_quad_counts(reply) == QuadCounts(0, 0):
         print("note: the update ran, but has changed nothing in the graphs that this client may read", file=sys.stderr)
 
 
-def _read_quad_counts(body: bytes) -> QuadCounts | None:
+def _read_quad_counts(reply: HttpReply) -> QuadCounts | None:
     """Return the counts in the response to an update. Not every broker knows how many quads have changed."""
+    if (receipt_counts := parse_update_receipt(reply).counts) is not None:  # only these are right after a retry
+        return receipt_counts
     try:
-        counts = json.loads(body)["quads"]
+        counts = json.loads(reply.body)["quads"]
         return QuadCounts(int(counts["added"]), int(counts["removed"]))
     except (ValueError, LookupError, TypeError):
         return None
@@ -219,9 +225,8 @@ def _fetch_prefixes_for(sparql: str, url: str, access: CredentialAndTlsOptions) 
     from triplewire.broker.sparql.prologue import Prologue
 
     advice = "declare the query's prefixes, or name their broker with --url"
-    tokens = access.create_token_source(url)
     try:
-        with SparqlClient(url, settings=access.apply_tls_options(), authorization=tokens) as client:
+        with create_client(url, access) as client:
             prefixes = client.prefixes()
     except ConnectionLost as error:
         raise click.ClickException(f"{advice}: {error}") from error

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import http.client
 import json
-from contextlib import closing
+from contextlib import closing, nullcontext
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import click
 
 from triplewire.broker.errors import ConnectionLost, format_reason
-from triplewire.broker.outbound.proxies import ProxyFailure, find_proxy
+from triplewire.broker.outbound.proxies import find_proxy
 from triplewire.broker.runtime.tls import client_context
 from triplewire.broker.wire.reload import CLIENT_PORT_HEADER, RELOAD_URL_PATH
+from triplewire.clients.protocol.failures import FailureKind, classify_failure
+from triplewire.clients.protocol.flows import ConnectFailed, HttpReply, HttpRequestStep, parse_error_response
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
+from .broker_requests import noting_doubt
 from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions, broker_options, fetch_authorization_headers
 from .help import SectionedCommand, format_examples
+from .waiting import MAX_UNREACHABLE_S, BrokerWait, enable_keepalive
 
 _LABELS_BY_KEY = {
     "added": "added",
@@ -69,14 +74,21 @@ def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, 
         click.ClickException: The response is no report, as when the caller lacks the permission.
     """
     headers = fetch_authorization_headers(url, access)
-    settings = access.apply_tls_options()
     parameters = urlencode({name: "true" for name, is_set in flags.items() if is_set})
+    call = HttpRequestStep(
+        "POST", f"{url.rstrip('/')}{RELOAD_URL_PATH}?{parameters}", headers=headers, is_safe_to_retry=flags["dry_run"]
+    )
     try:
         # A broker without authentication refuses a reload that comes through a proxy.
-        post = _post_through_proxy if headers and find_proxy(url) else _post_directly
-        status, body = post(f"{url.rstrip('/')}{RELOAD_URL_PATH}?{parameters}", headers, settings)
-    except (OSError, http.client.HTTPException) as error:
-        raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
+        if headers and find_proxy(url):
+            with access.create_requests(url, ClientSettings(retries=0)) as requests:
+                reply = requests.send(replace(call, headers={}))
+        else:
+            with nullcontext() if call.is_safe_to_retry else noting_doubt():
+                reply = _post_directly(call, access)
+    except OSError as error:
+        raise ConnectFailed(f"{url} can't be reached: {format_reason(error)}") from error
+    status, body = reply.status, reply.body.decode(errors="replace")
     try:
         document: dict[str, Any] = json.loads(body)
         if "result" in document:
@@ -89,36 +101,39 @@ def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, 
     raise click.ClickException(reason)
 
 
-def _post_directly(url: str, headers: dict[str, str], settings: ClientSettings) -> tuple[int, str]:
-    """Send an empty POST request, and return the response's status and body.
+def _post_directly(call: HttpRequestStep, access: CredentialAndTlsOptions) -> HttpReply:
+    """Send an empty POST request, and return the response.
 
     A broker without authentication requires the client's local port in a header (`gates/web/reload.py`). So this
     function uses `http.client`, which can connect, and so reveal that port, before it sends the request.
+
+    Raises:
+        OSError: No connection could be opened.
+        ConnectionLost, BrokerRefused: The response is lost.
     """
-    address = urlsplit(url)
+    settings = access.build_settings()
+    timeout_s = min(settings.timeout_s, MAX_UNREACHABLE_S)
+    address = urlsplit(call.url)
     host = address.hostname or ""
-    connection = http.client.HTTPConnection(host, address.port or 80, settings.timeout_s)
+    connection = http.client.HTTPConnection(host, address.port or 80, timeout_s)
     if address.scheme == "https":
         context = client_context(settings.ca_file, verify=settings.verify)
-        connection = http.client.HTTPSConnection(host, address.port or 443, timeout=settings.timeout_s, context=context)
-    with closing(connection):
-        connection.connect()
-        connection.sock.settimeout(None)  # new rules can take long
-        port_header = {CLIENT_PORT_HEADER: str(connection.sock.getsockname()[1])}
-        connection.request("POST", f"{address.path}?{address.query}", headers=headers | port_header)
-        response = connection.getresponse()
-        return response.status, response.read().decode(errors="replace")
+        connection = http.client.HTTPSConnection(host, address.port or 443, timeout=timeout_s, context=context)
+    connection.connect()
+    connection.sock.settimeout(access.timeout_s)
+    enable_keepalive(connection.sock)
+    headers = {**call.headers, CLIENT_PORT_HEADER: str(connection.sock.getsockname()[1])}
 
+    def exchange() -> HttpReply:
+        with closing(connection):  # on this thread, because closing would wait for a read that is in progress
+            try:
+                connection.request("POST", f"{address.path}?{address.query}", headers=headers)
+                response = connection.getresponse()
+                return HttpReply(response.status, body=response.read())
+            except (OSError, http.client.HTTPException) as error:
+                raise ConnectionLost(f"no response from {call.url}: {format_reason(error)}") from error
 
-def _post_through_proxy(url: str, headers: dict[str, str], settings: ClientSettings) -> tuple[int, str]:
-    import httpx
-
-    from triplewire.broker.outbound.http import create_http_client
-
-    timeout = httpx.Timeout(settings.timeout_s, read=None)
-    try:
-        with create_http_client(timeout=timeout, ca_file=settings.ca_file, verify=settings.verify) as client:
-            response = client.post(url, headers=headers)
-    except (httpx.HTTPError, httpx.InvalidURL) as error:
-        raise ProxyFailure(format_reason(error)) from error
-    return response.status_code, response.text
+    reply = BrokerWait(call.url).run(exchange)
+    if classify_failure(error := parse_error_response(reply)) is FailureKind.UNANSWERED:  # by a proxy
+        raise error
+    return reply

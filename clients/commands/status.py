@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
 import click
 
-from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, format_reason
+from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.prefixes import escape_control_characters
+from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
 from .common import (
     ADMINISTRATOR_HINT,
     CredentialAndTlsOptions,
     broker_options,
-    fetch_authorization_headers,
     format_count,
 )
 from .help import SectionedCommand, format_examples
@@ -52,23 +54,16 @@ def status(url: str, access: CredentialAndTlsOptions) -> int:
 
 def _fetch_health(url: str, access: CredentialAndTlsOptions) -> dict[str, Any]:
     """Request /health once. The usual client would retry the 503 with which a stuck broker reports its state."""
-    import httpx
-
-    from triplewire.broker.outbound.http import create_http_client
-
-    headers = fetch_authorization_headers(url, access)
-    settings = access.apply_tls_options()
+    settings = ClientSettings(retries=0)
+    with access.limit_wait(settings.timeout_s).create_requests(url, settings) as requests:
+        reply = requests.send(HttpRequestStep("GET", f"{url.rstrip('/')}/health", is_safe_to_retry=True))
+    text = reply.body.decode(errors="replace")
     try:
-        with create_http_client(timeout=settings.timeout_s, ca_file=settings.ca_file, verify=settings.verify) as http:
-            response = http.get(f"{url.rstrip('/')}/health", headers=headers)
-    except (httpx.HTTPError, httpx.InvalidURL) as error:
-        raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
-    try:
-        health = response.json()
+        health = json.loads(text)
     except ValueError:
         health = None
     if not isinstance(health, dict) or health.get("status") not in _STATES:
-        raise BrokerMisbehaved(f"{url} did not report its health, but {response.status_code} {response.text:.200}")
+        raise BrokerMisbehaved(f"{url} did not report its health, but {reply.status} {text:.200}")
     return health
 
 

@@ -25,7 +25,6 @@ from triplewire.clients.callbacks import (
 )
 from triplewire.clients.prefixes import TermFormatter
 from triplewire.clients.protocol.addresses import to_websocket_url
-from triplewire.clients.sparql import SparqlClient
 
 from .broker_lists import SeveralUrls, find_responding_broker, split_urls
 from .common import (
@@ -39,6 +38,8 @@ from .common import (
 from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
+from .sparql_client import CommandClient
+from .waiting_subscriber import WaitingSubscriber
 
 _GREEN = "\x1b[32m"
 _RED = "\x1b[31m"
@@ -174,9 +175,10 @@ def subscribe(
     query = request.operation
     if default_graphs or named_graphs:
         http_url = http_urls[0] if len(http_urls) == 1 else find_responding_broker(http_urls, options["settings"])
-        with SparqlClient(source.locate_queries(http_url), **options) as client:
+        with CommandClient(source.locate_queries(http_url), access.timeout_s, **options) as client:
             query = override_query_dataset(query, default_graphs, named_graphs, GraphResolver(client))
-    subscriber = AsyncSubscriber(
+    subscriber_class = WaitingSubscriber if access.timeout_s is None else AsyncSubscriber
+    subscriber = subscriber_class(
         request.url,
         **options,
         on_disconnect=report_disconnect,

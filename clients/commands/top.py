@@ -202,9 +202,10 @@ def top(url: str, interval: float, once: bool, access: CredentialAndTlsOptions) 
 
     The numbers come from /metrics. With authentication enabled, the client needs the scope admin.
     """
+    access = access.limit_wait(10.0)
     authorization = access.create_token_source(url)
     # No retries, because the next interval reads the metrics again anyway.
-    settings = access.apply_tls_options(ClientSettings(timeout_s=10.0, retries=0))
+    settings = access.build_settings(ClientSettings(retries=0))
     client = MetricsClient(url, settings=settings, authorization=authorization)
     try:
         before = _read_metrics(client)

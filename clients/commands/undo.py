@@ -23,6 +23,7 @@ from triplewire.broker.wire.records import (
     UndoRequest,
 )
 from triplewire.clients.protocol.failures import FailureKind, classify_failure
+from triplewire.clients.protocol.flows import ResponseTimedOut
 
 from .common import CredentialAndTlsOptions, broker_options, format_count
 from .help import SectionedCommand, format_examples
@@ -100,7 +101,7 @@ def undo(
 
 def _post(endpoint: JournalEndpoint, request: UndoRequest, member: str, key: str = "") -> dict[str, Any]:
     """Send a request, and return its response, which must be a JSON object with `member`."""
-    body = endpoint.post(UNDO_SUBPATH, request.encode(), {"Idempotency-Key": key} if key else None)
+    body = endpoint.post(UNDO_SUBPATH, request.encode(), {"Idempotency-Key": key} if key else None, is_read=not key)
     try:
         document = json.loads(body)
     except ValueError:
@@ -124,7 +125,7 @@ def _confirm(endpoint: JournalEndpoint, request: UndoRequest) -> dict[str, Any]:
             # A follower also times out if it does not see in time what its leader has applied.
             if isinstance(error, BrokerRefused) and not (kind.is_outage or kind is FailureKind.TIMED_OUT):
                 raise
-            if attempt_count == _MAX_ATTEMPTS:
+            if attempt_count == _MAX_ATTEMPTS or isinstance(error, ResponseTimedOut):
                 raise ConnectionLost(f"{error}; run the command again to see whether the undo was applied") from error
         time.sleep(backoff.next_delay_s())
 

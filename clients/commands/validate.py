@@ -43,6 +43,7 @@ from .help import SectionedCommand, format_examples
 from .load import load_into_directory
 from .load_files import FilePreparer
 from .output import discard_output
+from .sparql_client import create_client
 
 # For each node of the reports, its values by the local name of their property.
 _Nodes: TypeAlias = dict[Term, dict[str, list[Term]]]
@@ -122,8 +123,7 @@ def validate(
         }
         triples, graph_names = _validate_files(files, settings, _build_report_query(sources))
     else:
-        authorization = access.create_token_source(url)
-        with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
+        with create_client(url, access) as client:
             sources = [_parse_source(graph) for graph in GraphResolver(client).resolve_all(graphs)]
             triples = _read_current_reports(client, sources, wait_s)
             graph_names = [] if sources else [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]

@@ -70,6 +70,10 @@ class ConnectionDropped(ConnectionLost):
     """The connection broke before the response arrived, for example because the broker closed it while it was idle."""
 
 
+class ResponseTimedOut(ConnectionLost):
+    """The response has not arrived in time."""
+
+
 class ConnectionSilent(ConnectionLost):
     """The connection has stopped carrying data without being closed. Others that were open may have done so too."""
 
@@ -221,7 +225,7 @@ class SparqlRequestFlows(HttpRequestFlows):
         self, url: str, update: Update, method: Method = Method.POST, timeout_s: float | None = None
     ) -> HttpFlow[QuadCounts | None]:
         """Send an update, and return its counts, if the server tells them, when it has been applied."""
-        reply = yield from self._write(replace(build_update_request(url, update, method), response_timeout_s=timeout_s))
+        reply = yield from self.write(replace(build_update_request(url, update, method), response_timeout_s=timeout_s))
         return parse_update_receipt(reply).counts
 
     def probe_keys(self, url: str, method: Method) -> HttpFlow[bool]:
@@ -232,13 +236,14 @@ class SparqlRequestFlows(HttpRequestFlows):
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
-        yield from self._write(call)
+        yield from self.write(call)
 
     def add_to_dataset(self, url: str, trig: bytes) -> HttpFlow[None]:
         """Add the graphs of a TriG document to the dataset, by a POST to the Graph Store itself."""
-        yield from self._write(HttpRequestStep("POST", url, (), {"content-type": TRIG.media_type}, trig))
+        yield from self.write(HttpRequestStep("POST", url, (), {"content-type": TRIG.media_type}, trig))
 
-    def _write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
+    def write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
+        """Send an update or a document, and return the successful response."""
         reply = yield from self.request_or_raise(call, "application/json")
         if (count := reply.headers.get("triplewire-expired", "")).isdecimal():
             self.expired_time_count += int(count)

@@ -10,12 +10,12 @@ from typing import TypeVar
 
 import httpx
 
-from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost, format_reason
+from triplewire.broker.errors import BrokerMisbehaved, ClientError, format_reason
 from triplewire.broker.outbound.http import AsyncHttpClient, HttpClient, create_async_http_client, create_http_client
 from triplewire.clients.settings import ClientSettings
 
 from .authorization import BearerToken, FetchTokenStep
-from .flows import ConnectFailed, ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, SleepStep
+from .flows import ConnectFailed, ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, ResponseTimedOut, SleepStep
 
 T = TypeVar("T")
 
@@ -54,7 +54,7 @@ class HttpDriver:
             while True:
                 try:
                     result = self._perform_io_step(step)
-                except ClientError as error:
+                except (ClientError, KeyboardInterrupt) as error:  # the flow may add what the interruption means
                     step = flow.throw(error)
                 else:
                     step = flow.send(result)
@@ -204,7 +204,7 @@ def translate_httpx_error(error: httpx.HTTPError, url: str) -> ClientError:
     if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
         return ConnectFailed(f"can't reach {url}: {format_reason(error)}")
     if isinstance(error, httpx.TimeoutException):
-        return ConnectionLost(f"no response from {url} in time")
+        return ResponseTimedOut(f"no response from {url} in time")
     if isinstance(error, httpx.NetworkError | httpx.RemoteProtocolError):
         return ConnectionDropped(f"the connection to {url} broke: {format_reason(error)}")
     return BrokerMisbehaved(f"{url} did not speak HTTP: {format_reason(error)}")

@@ -24,10 +24,19 @@ _INTRODUCTION = """# Command line
 | 0 | success |
 | 1 | the broker refused the request, or a check found problems |
 | 2 | wrong usage |
-| 3 | no connection |
+| 3 | no connection, or no response |
 | 130 | interrupted |
 
-Errors are printed on standard error."""
+Errors are printed on standard error.
+
+A command waits for a busy broker for as long as that takes, and says so on standard error: after 5 seconds on a
+terminal, and otherwise after 30. It fails at once if the broker has stopped, and after about 30 seconds if the broker's
+machine cannot be reached. `--timeout` limits the wait for each response. Without it, `top` has a limit of 10 seconds,
+and `status`, `consume` and `mirror` have one of 30.
+
+If the response to an update or a load is lost, the command repeats it under the same
+[idempotency key](http.md#retries-with-idempotency-key), so it is applied once. If a command cannot find out what has
+become of a write, as after `--timeout` or Ctrl-C, it says that the write may have been applied."""
 
 
 def command_line_page() -> str:

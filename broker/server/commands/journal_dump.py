@@ -155,7 +155,7 @@ def _resolve_subject(name: str, directory: Path | None, url: str, access: Creden
     if directory is not None:
         broker_url = None
         with suppress(ConfigError):
-            broker_url, access = find_owner_access(directory)
+            broker_url, access = find_owner_access(directory, access)
     iri = resolve_graph_option(name, broker_url, access)
     if iri is None or not is_absolute_iri(iri):
         raise click.BadParameter(f"{name} is neither an absolute IRI nor a prefixed name", param_hint="--subject")
@@ -166,7 +166,7 @@ def _search_broker(endpoint: JournalEndpoint, search: RecordSearch | None) -> It
     from triplewire.broker.journal.search import decode_page
 
     while search is not None:
-        page = endpoint.post(SEARCH_SUBPATH, search.encode())
+        page = endpoint.post(SEARCH_SUBPATH, search.encode(), is_read=True)
         try:
             records, search = decode_page(page)
         except (ValueError, MalformedRequest):

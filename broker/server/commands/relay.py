@@ -109,7 +109,7 @@ _OVERLAY_OPTIONS = (
     cls=SectionedCommand,
     epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"),
 )
-@stream_access_options
+@functools.partial(stream_access_options, has_timeout=False)
 @click.option(
     "--state",
     type=click.Path(dir_okay=False, writable=True),

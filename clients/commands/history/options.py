@@ -26,11 +26,13 @@ from triplewire.clients.commands.common import (
     CredentialAndTlsOptions,
     choose_load_target,
     credential_and_tls_options,
+    timeout_option,
     url_option,
     warn_of_expired_times,
 )
 from triplewire.clients.commands.graph_options import resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
+from triplewire.clients.commands.waiting import WaitingTransport
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
@@ -197,12 +199,16 @@ class LoadDestination:
                 self._load_into_data_directory(files, self.data, before_load)
 
     def create_client(self) -> SparqlClient:
-        """Create a client for the running broker, whose updates have a low priority."""
-        settings = self.access.apply_tls_options(ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
+        """Create a client for the running broker, whose updates have a low priority.
+
+        Unlike a `CommandClient`, it repeats no lost write, because an import must check what the broker still has.
+        """
+        settings = self.access.build_settings(ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
         return SparqlClient(
             self.url,
             settings=settings,
             authorization=self.access.create_token_source(self.url),
+            transport=WaitingTransport(settings, self.access.timeout_s),
         )
 
     def _load_into_running_broker(
@@ -319,6 +325,7 @@ load_destination_options = _option_group(
     _build_destination,
     url_option,
     credential_and_tls_options,
+    timeout_option,
     click.option(
         "--data",
         type=click.Path(file_okay=False, path_type=Path),

@@ -17,6 +17,7 @@ from triplewire.clients.commands.common import (
     broker_url_option,
     credential_and_tls_options,
     make_click_validation_callback,
+    timeout_option,
 )
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.authorization import Authorization
@@ -44,11 +45,9 @@ class StreamAccessOptions:
 
     @property
     def settings(self) -> StreamSettings:
-        """The stream client's settings, with the TLS options applied."""
-        return StreamSettings(
-            ca_file=self.credential_and_tls_options.ca_file,
-            verify=not self.credential_and_tls_options.insecure,
-        )
+        """The stream client's settings, with the TLS options and the time limit applied."""
+        settings = self.credential_and_tls_options.build_settings()
+        return StreamSettings(ca_file=settings.ca_file, verify=settings.verify, timeout_s=settings.timeout_s)
 
     @property
     def authorization(self) -> Authorization | None:
@@ -56,8 +55,8 @@ class StreamAccessOptions:
         return self.credential_and_tls_options.create_token_source(self.broker_url)
 
 
-def stream_access_options(command: C) -> C:
-    """Add the options of `credential_and_tls_options` and `--url`, passed to the command as `access`.
+def stream_access_options(command: C, *, has_timeout: bool = True) -> C:
+    """Add the options of `credential_and_tls_options`, `--url` and `--timeout`, passed to the command as `access`.
 
     `--url` is needed because a stream's URL does not reveal the HTTP port that issues tokens.
     """
@@ -67,7 +66,7 @@ def stream_access_options(command: C) -> C:
         return command(*args, access=StreamAccessOptions(access, broker_url), **given)
 
     broker_option: Any = broker_url_option("With --identity: the broker that issues the tokens.", "broker_url")
-    options: C = credential_and_tls_options(broker_option(with_access))
+    options: C = credential_and_tls_options(broker_option(timeout_option(with_access) if has_timeout else with_access))
     return options
 
 

@@ -13,6 +13,7 @@ from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, Item, ItemError
 from triplewire.clients.commands.common import format_count
 from triplewire.clients.commands.help import SectionedCommand, format_examples
+from triplewire.clients.commands.waiting import WaitingTransport
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
 
@@ -57,6 +58,7 @@ def publish(
         authorization=access.authorization,
         as_json=as_json,
         compressed=compressed,
+        transport=WaitingTransport(access.settings, access.credential_and_tls_options.timeout_s),
     ) as publisher:
         try:
             # read1 returns whatever is available, so that events from a slow pipe are not delayed.

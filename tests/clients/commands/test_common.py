@@ -29,11 +29,11 @@ def test_token_option_takes_precedence_over_oauth_identity_option():
 
 
 def test_tls_options_override_client_settings():
-    assert CredentialAndTlsOptions().apply_tls_options() == ClientSettings()
-    assert CredentialAndTlsOptions(ca_file="ca.pem").apply_tls_options().ca_file == "ca.pem"
-    assert not CredentialAndTlsOptions(insecure=True).apply_tls_options().verify
-    assert not CredentialAndTlsOptions().apply_tls_options(ClientSettings(verify=False)).verify
-    assert CredentialAndTlsOptions(ca_file="ca.pem").apply_tls_options(ClientSettings(urgency=6)).urgency == 6
+    assert CredentialAndTlsOptions().build_settings() == ClientSettings()
+    assert CredentialAndTlsOptions(ca_file="ca.pem").build_settings().ca_file == "ca.pem"
+    assert not CredentialAndTlsOptions(insecure=True).build_settings().verify
+    assert not CredentialAndTlsOptions().build_settings(ClientSettings(verify=False)).verify
+    assert CredentialAndTlsOptions(ca_file="ca.pem").build_settings(ClientSettings(urgency=6)).urgency == 6
 
 
 def test_token_is_hidden_in_repr():

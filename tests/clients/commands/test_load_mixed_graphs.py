@@ -66,7 +66,7 @@ def test_derived_graph_as_the_target_is_refused_and_not_left_out(empty_broker, t
         (400, "bad_request", ["/update", "/update"]),
         (404, "not_found", ["/update", "/update"]),
         (400, "parsing failed", []),
-        (502, "endpoint_failed", []),
+        (500, "store_error", []),
     ],
 )
 def test_updates_are_sent_only_to_a_server_that_takes_no_dataset(tmp_path, status, code, later_paths):

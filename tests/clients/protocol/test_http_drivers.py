@@ -4,7 +4,14 @@ import httpx
 import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
-from triplewire.clients.protocol.flows import ConnectFailed, ConnectionDropped, HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.protocol.flows import (
+    ConnectFailed,
+    ConnectionDropped,
+    HttpReply,
+    HttpRequestStep,
+    ResponseTimedOut,
+    SleepStep,
+)
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver, translate_httpx_error
 from triplewire.clients.settings import ClientSettings
 
@@ -111,8 +118,8 @@ async def test_async_network_error_is_raised_as_connection_dropped_inside_the_re
     [
         (httpx.ConnectError("refused"), ConnectFailed),
         (httpx.ConnectTimeout(""), ConnectFailed),
-        (httpx.ReadTimeout(""), ConnectionLost),
-        (httpx.PoolTimeout(""), ConnectionLost),
+        (httpx.ReadTimeout(""), ResponseTimedOut),
+        (httpx.PoolTimeout(""), ResponseTimedOut),
         (httpx.ReadError(""), ConnectionDropped),
         (httpx.RemoteProtocolError("no response"), ConnectionDropped),
         (httpx.DecodingError("not gzip"), BrokerMisbehaved),
