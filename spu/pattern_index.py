@@ -12,11 +12,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
+from itertools import chain
 from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.model import QuadPattern, Term
+from triplewire.broker.model import QuadDelta, QuadPattern, Term
 from triplewire.spu.analysis.occurrence import GraphSet
 
 KeyT = TypeVar("KeyT", bound="Hashable")
@@ -173,6 +174,16 @@ class QuadPatternIndex(Generic[KeyT]):
                 if _constant_position_layout(mask) == layout:
                     index.add(mask, keys)
         return index
+
+    def select_changed_quads(self, delta: QuadDelta) -> Iterable[Quad]:
+        """Return at least those quads of a delta that can match a pattern, without reading all of a large one."""
+        if not delta.is_large:
+            return chain(delta.inserted, delta.deleted)
+        predicates = {mask.predicate for mask in self._keys_by_pattern}
+        if not predicates:
+            return ()
+        part = delta.narrow(lambda predicate: None in predicates or predicate in predicates)
+        return chain(part.inserted, part.deleted)
 
     def find_keys_matching_quads(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
         """Return the keys that `add` registered for any pattern that one of `quads` matches, in the order found.

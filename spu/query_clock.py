@@ -240,14 +240,15 @@ class QueryClock:
 
     def update_deadlines_after_write(self, delta: QuadDelta, dataset: DatasetView) -> None:
         """Start tracking the timestamps that a write inserted for comparison with NOW(), and drop those now gone."""
-        for quad in delta.inserted:
+        times = delta.narrow(self._is_timestamp_predicate)
+        for quad in times.inserted:
             if self._is_timestamp_quad(quad):
                 self._deadline_queue.add(quad.object, self.now_ns)
                 if self._held_time is not None:
                     self._limit_hold(quad.object, self._held_time.began_at_ns)
         for timestamp in self._find_newly_linked_timestamps(delta, dataset):
             self._deadline_queue.add(timestamp, self.now_ns)
-        for quad in delta.deleted:
+        for quad in times.deleted:
             if (
                 self._is_timestamp_quad(quad)
                 and next(self._find_quads_with_timestamp(quad.object, dataset), None) is None
@@ -269,12 +270,15 @@ class QueryClock:
         They may be older than the write.
         """
         for predicate, is_backwards in self._watched_links:
-            for link in delta.inserted:
+            for link in delta.narrow(predicate.__eq__).inserted:
                 subject = link.object if is_backwards else link.subject
                 if link.predicate == predicate and isinstance(subject, NamedNode | BlankNode):
                     for source in self.time_dependence.timestamp_sources:
                         quads = dataset.match_quads(subject, source.predicate, None, None)  # type: ignore[arg-type]  # the predicate comes from a valid pattern
                         yield from (quad.object for quad in quads)
+
+    def _is_timestamp_predicate(self, predicate: NamedNode) -> bool:
+        return any(source.predicate in {None, predicate} for source in self.time_dependence.timestamp_sources)
 
     def _is_timestamp_quad(self, quad: Quad) -> bool:
         return any(

@@ -145,14 +145,15 @@ class AffectedQueryIndex(Generic[KeyT]):
             return affected_keys
         affected_keys.update(
             self._pattern_index.find_keys_matching_quads(
-                chain(change.inserted, change.deleted), len(self._keys_in_pattern_index)
+                self._pattern_index.select_changed_quads(change), len(self._keys_in_pattern_index)
             )
         )
         if self._queries_by_route:
             for keys in self._find_by_anchors(change, dataset):
                 affected_keys.update(keys)
         if not self._blank_subject_index.is_empty:
-            quads = (quad for quad in chain(change.inserted, change.deleted) if isinstance(quad.subject, BlankNode))
+            changed_quads = self._blank_subject_index.select_changed_quads(change)
+            quads = (quad for quad in changed_quads if isinstance(quad.subject, BlankNode))
             affected_keys.update(self._blank_subject_index.find_keys_matching_quads(quads))
         if change.created_graphs or change.dropped_graphs:
             affected_keys.update(
@@ -161,7 +162,7 @@ class AffectedQueryIndex(Generic[KeyT]):
         return affected_keys
 
     def _find_by_anchors(self, delta: QuadDelta, dataset: DatasetView | None) -> Iterator[dict[KeyT, None]]:
-        changed_quads = chain(delta.inserted, delta.deleted)
+        changed_quads = self._route_index.select_changed_quads(delta)
         if dataset is None or delta.is_large:
             for queries in self._route_index.find_keys_matching_quads(changed_quads, len(self._queries_by_route)):
                 yield from queries.keys_by_constant.values()

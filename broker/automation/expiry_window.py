@@ -133,8 +133,9 @@ class ExpiryWindow:
         """Apply a delta that has been written, and return how many values of the time property it has inserted."""
         if self._horizon_s is None:
             return 0
-        deleted, invalid_deleted_count = self._parse_times(delta.deleted)
-        inserted, invalid_inserted_count = self._parse_times(delta.inserted)
+        times = delta.narrow(self._rule.time_property.__eq__)
+        deleted, invalid_deleted_count = self._parse_times(times.deleted)
+        inserted, invalid_inserted_count = self._parse_times(times.inserted)
         for second, quad in deleted:
             self._discard(second, quad)
         for second, quad in inserted:

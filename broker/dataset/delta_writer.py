@@ -7,17 +7,25 @@ functions, which return the terms from Python.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import replace
-from itertools import islice
 from typing import Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import named_graphs_of
+from triplewire.broker.journal.line_sets import exclude_graphs, split_into_batches
+from triplewire.broker.journal.quad_lines import (
+    load_with_blank_nodes,
+    load_without_blank_nodes,
+    named_graphs_of,
+    parse_quads,
+    partition_lines_by_blank_nodes,
+)
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.quad_sets import LargeQuadSet
 
 CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
@@ -49,8 +57,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         if delta.deleted or delta.created_graphs or delta.dropped_graphs:
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
-            # A generator lets other threads run between its items.
-            store.extend(quad for quad in delta.inserted)
+            store.extend(quad for batch in _iter_batches(delta.inserted) for quad in batch)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
@@ -61,30 +68,53 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
     Raises:
         StoreError: Oxigraph failed. Nothing has changed.
     """
-    if (
-        delta.created_graphs
-        or delta.dropped_graphs
-        or (delta.emptied_graphs and len(delta.deleted) > _MAX_QUADS_DELETED_ONE_BY_ONE)
-    ):
-        write_delta(store, delta)
-        return
     try:
-        for quad in delta.deleted:
+        deleted = delta.deleted
+        if len(deleted) > _MAX_QUADS_DELETED_ONE_BY_ONE and (cleared := delta.emptied_graphs | delta.dropped_graphs):
+            for graph in cleared:
+                store.clear_graph(graph)
+            deleted = exclude_graphs(deleted, cleared)
+        for quad in deleted:
             store.remove(quad)
-        if len(delta.inserted) > _QUADS_PER_INSERT_BATCH:
-            remaining = iter(delta.inserted)
-            while batch := list(islice(remaining, _QUADS_PER_INSERT_BATCH)):
-                store.extend(batch)
-        elif delta.inserted:
-            store.extend(delta.inserted)
-    except (OSError, RuntimeError, ValueError, MemoryError) as error:
-        for quad in delta.inserted:
-            store.remove(quad)
-        for graph in delta.implicitly_created_graphs:
+        for graph in delta.dropped_graphs:
             store.remove_graph(graph)
-        for quad in delta.deleted:
-            store.add(quad)
+        for graph in delta.created_graphs:
+            store.add_graph(graph)
+        if delta.inserted:
+            _insert_in_batches(store, delta.inserted)
+    except (OSError, RuntimeError, SyntaxError, ValueError, MemoryError) as error:
+        _revert_partial_write(store, delta)
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
+
+
+def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> None:
+    if len(quads) <= _QUADS_PER_INSERT_BATCH:
+        store.extend(quads)
+    elif isinstance(quads, LargeQuadSet):
+        for plain, labeled in map(partition_lines_by_blank_nodes, quads.iter_nquads()):
+            load_without_blank_nodes(store, plain)
+            load_with_blank_nodes(store, labeled)
+    else:
+        for batch in _iter_batches(quads):
+            store.extend(batch)
+
+
+def _iter_batches(quads: AbstractSet[Quad]) -> Iterator[list[Quad]]:
+    """Yield quads in batches, between which other threads can run. Those of a document keep its order."""
+    if isinstance(quads, LargeQuadSet):
+        return (list(parse_quads(block)) for block in quads.iter_nquads())
+    return split_into_batches(quads)
+
+
+def _revert_partial_write(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+    for quad in delta.inserted:
+        store.remove(quad)
+    for graph in delta.created_graphs | delta.implicitly_created_graphs:
+        store.remove_graph(graph)
+    for graph in delta.dropped_graphs:
+        store.add_graph(graph)
+    for quad in delta.deleted:
+        store.add(quad)
 
 
 def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
@@ -92,14 +122,12 @@ def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         (quad,) = delta.deleted
         store.remove(quad)
         return
+    cleared_graphs = delta.emptied_graphs | delta.dropped_graphs
     clear_operations = [
         "CLEAR DEFAULT" if isinstance(graph, DefaultGraph) else f"CLEAR SILENT GRAPH {graph}"
-        for graph in delta.emptied_graphs
+        for graph in delta.emptied_graphs - delta.dropped_graphs
     ]
-    remaining = delta
-    if clear_operations:
-        deleted = frozenset([quad for quad in delta.deleted if quad.graph_name not in delta.emptied_graphs])
-        remaining = replace(delta, deleted=deleted)
+    remaining = replace(delta, deleted=exclude_graphs(delta.deleted, cleared_graphs)) if cleared_graphs else delta
     graph_operations = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped_graphs]
     graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created_graphs]
     quad_operations, functions = _build_delete_insert_operations(remaining)

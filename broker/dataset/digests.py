@@ -24,7 +24,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
-from itertools import chain, islice
+from itertools import islice
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad
 
@@ -110,7 +110,7 @@ class GraphDigests:
     @contextmanager
     def _track_write(self, delta: QuadDelta) -> Iterator[None]:
         self._end_unused_trackers()
-        changed_graphs = {quad.graph_name for quad in chain(delta.inserted, delta.deleted)}
+        changed_graphs = delta.list_changed_graphs()
         keys: list[GraphName | None] = [*changed_graphs, None] if changed_graphs else []
         touched = {graph: tracker for graph in keys if (tracker := self._trackers.get(graph)) is not None}
         for tracker in touched.values():

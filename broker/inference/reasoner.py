@@ -26,12 +26,12 @@ from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
+from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
 from triplewire.broker.store.computation import Computation, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
-from triplewire.broker.update.quad_sets import amend_quad_set
 
 from .closure import Budget
 from .correction import CorrectionBuilder, DeltaCorrection
@@ -194,7 +194,8 @@ class RuleReasoner:
     def _find_concerned_graphs(self, delta: QuadDelta) -> set[object]:
         """Return graphs in which a rule can use or produce a changed quad: all of them, or at least the default one."""
         names: set[object] = set()
-        for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
+        part = delta.narrow(lambda predicate: any(self._index.find_joins(predicate)))
+        for number, quad in enumerate(chain(part.inserted, part.deleted), 1):
             name = quad.graph_name
             if name not in names and self._graphs.get(name) and any(self._index.find_joins(quad.predicate)):
                 names.add(name)

@@ -1,11 +1,12 @@
 """Canonical N-Quads lines, the representation of quads in the journal and in snapshots.
 
 Oxigraph writes equal quads as equal lines, so lines can be compared without a store. Each file names the version of
-Oxigraph that wrote it. Lines from another version are parsed and serialized again before they are compared.
+Oxigraph that wrote it. Lines from another version are normalized before they are compared.
 """
 
 from __future__ import annotations
 
+import io
 import re
 from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
@@ -14,8 +15,10 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.model.quad_sets import LargeQuadSet, list_graphs
 
 OXIGRAPH_VERSION = pyoxigraph.__version__
+DAMAGED_IRI_MESSAGE = "a term of the change can't be written as N-Quads: an IRI contains a forbidden character"
 _QUADS_PER_SERIALIZE_BATCH = 10_000
 # Matches a line whose terms can be counted without a parser. The group captures the graph name.
 _IRI_PATTERN = rb'<[^<>"\\\x00-\x20]*+>'
@@ -34,11 +37,16 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     Raises:
         MalformedRequest: A term does not survive the round trip.
     """
+    if not quads:
+        return b""
+    if isinstance(quads, LargeQuadSet):
+        buffer = io.BytesIO()  # unlike a join, this needs no second copy of the text
+        for block in quads.iter_nquads():
+            buffer.write(block)
+        return buffer.getvalue()
     if len(quads) > _QUADS_PER_SERIALIZE_BATCH:
         remaining = iter(quads)
         return b"".join(iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_SERIALIZE_BATCH))), b""))
-    if not quads:
-        return b""
     quad_list = list(quads)
     text = pyoxigraph.serialize(quad_list, format=RdfFormat.N_QUADS)
     assert text is not None
@@ -49,9 +57,7 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     except SyntaxError:
         round_trips = False
     if not round_trips:
-        raise MalformedRequest(
-            "a term of the change can't be written as N-Quads: an IRI contains a forbidden character"
-        )
+        raise MalformedRequest(DAMAGED_IRI_MESSAGE)
     return text
 
 
@@ -75,8 +81,11 @@ def parse_quads(text: bytes) -> Iterator[Quad]:
 
 
 def normalize_nquads(text: bytes) -> bytes:
-    """Serialize N-Quads from another version of Oxigraph again, as the installed version writes them."""
-    return pyoxigraph.serialize(parse_quads(text), format=RdfFormat.N_QUADS) or b""
+    """Return N-Quads as the installed version of Oxigraph stores and writes them, in any order."""
+    # A parser keeps the spelling of a number. Only a store gives it the one that later records will have.
+    scratch = pyoxigraph.Store()
+    scratch.extend(parse_quads(text))
+    return scratch.dump(format=RdfFormat.N_QUADS) or b""
 
 
 def partition_lines_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
@@ -118,5 +127,4 @@ def parse_graph_name(text: str) -> NamedNode | BlankNode:
 
 def named_graphs_of(quads: Iterable[Quad]) -> set[NamedNode | BlankNode]:
     """Return the named graphs in which `quads` occur."""
-    graph_names = {quad.graph_name for quad in quads}
-    return {graph for graph in graph_names if isinstance(graph, NamedNode | BlankNode)}
+    return {graph for graph in list_graphs(quads) if isinstance(graph, NamedNode | BlankNode)}

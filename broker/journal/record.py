@@ -29,6 +29,7 @@ from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.broker.model import HISTORY_EDIT_PREFIX, QuadDelta
 
+from .line_sets import read_quad_set
 from .quad_lines import (
     format_graph_name,
     named_graphs_of,
@@ -140,13 +141,13 @@ class JournalRecord(NamedTuple):
         )
 
     def to_quad_delta(self) -> QuadDelta:
-        """Parse the record into a `QuadDelta`."""
-        inserted = frozenset(parse_quads(self.inserted_nquads))
+        """Convert the record to a `QuadDelta`. The quads of a large record are parsed when they are read."""
+        inserted = read_quad_set(self.inserted_nquads)
         implied_graphs = named_graphs_of(inserted)
         created = frozenset(map(parse_graph_name, self.created_or_written_graphs)) - implied_graphs
         return QuadDelta(
             inserted,
-            frozenset(parse_quads(self.deleted_nquads)),
+            read_quad_set(self.deleted_nquads),
             created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
             frozenset(map(parse_graph_name, self.dropped_graphs)),  # type: ignore[arg-type]  # same reason as for `created`
             is_append_only=self.is_append_only,
@@ -175,18 +176,27 @@ def encode_record(record: JournalRecord) -> bytes:
     graphs = "\n".join(record.created_or_written_graphs).encode()
     dropped = "\n".join(record.dropped_graphs).encode()
     lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(record.deleted_nquads))
-    body = b"".join((lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads))
+    parts = (lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads)
+    size = sum(map(len, parts))
     flags = _FLAG_APPEND_ONLY if record.is_append_only else 0
     if record.displaced_nquads:
         displaced = b"".join(
             _DISPLACED_LENGTHS_STRUCT.pack(len(deleted), len(inserted)) + deleted + inserted
             for deleted, inserted in record.displaced_nquads
         )
-        body = zlib.compress(body, 1) + zlib.compress(displaced, 1)
+        body = _deflate(parts) + _deflate([displaced])
         flags |= _FLAG_DEFLATED | _FLAG_DISPLACED
-    elif len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
-        body, flags = deflated, flags | _FLAG_DEFLATED
+    elif size > _MIN_DEFLATE_BYTES and len(body := _deflate(parts)) < size:
+        flags |= _FLAG_DEFLATED
+    else:
+        body = b"".join(parts)
     return encode_record_frame(record.sequence_number, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
+
+
+def _deflate(parts: Iterable[bytes]) -> bytes:
+    """Compress the concatenation of `parts`, without building it."""
+    compressor = zlib.compressobj(1)
+    return b"".join([*map(compressor.compress, parts), compressor.flush()])
 
 
 def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:

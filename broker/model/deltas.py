@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -13,6 +13,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.rights import GraphSet, graph_name_for_rights
 
+from .quad_sets import count_by_graph, group_by_predicate, list_graphs
 from .terms import GraphName, Term
 
 _MAX_SMALL_DELTA_QUADS = 5000
@@ -35,6 +36,13 @@ class QuadCounts(NamedTuple):
 
     added: int
     removed: int
+
+
+class ChangedQuads(NamedTuple):
+    """Some of the quads that a delta inserts and deletes."""
+
+    inserted: Iterable[Quad]
+    deleted: Iterable[Quad]
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -62,29 +70,43 @@ class QuadDelta:
     is_append_only: Final[bool] = field(default=False, compare=False)
     displaced: Final[Sequence[QuadDelta]] = field(default=(), compare=False)
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
-    _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(default=None, init=False, repr=False, compare=False)
+    _groups: Mapping[NamedNode, ChangedQuads] | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
 
     @property
     def is_large(self) -> bool:
-        """Whether the quads are so many that they should only be iterated. Their sets may be compressed."""
+        """Whether the quads are so many that they should only be read in parts. Their sets may hold text."""
         return len(self.inserted) + len(self.deleted) > _MAX_SMALL_DELTA_QUADS
 
-    def quads_with_predicate(self, predicate: NamedNode) -> Iterable[Quad]:
-        """Return the inserted and deleted quads that have a predicate.
+    def list_changed_graphs(self) -> set[GraphName]:
+        """Return the graphs that gain or lose a quad."""
+        return list_graphs(self.inserted) | list_graphs(self.deleted)
 
-        A small delta is grouped once for all callers.
+    def group_by_predicate(self) -> Mapping[NamedNode, ChangedQuads]:
+        """Return the changed quads of each predicate. They are grouped once for all callers, and can be read again."""
+        if self._groups is None:
+            inserted = group_by_predicate(self.inserted)
+            deleted = group_by_predicate(self.deleted)
+            self._groups = {
+                predicate: ChangedQuads(inserted.get(predicate, ()), deleted.get(predicate, ()))
+                for predicate in {**inserted, **deleted}
+            }
+        return self._groups
+
+    def narrow(self, is_wanted: Callable[[NamedNode], bool]) -> QuadDelta | ChangedQuads:
+        """Return at least the quads whose predicate `is_wanted`, to be read once.
+
+        A small delta returns itself. Of a large one, the caller then parses only the part that concerns it.
         """
-        if self._quads_by_predicate is None:
-            if self.is_large:
-                return (quad for quad in chain(self.inserted, self.deleted) if quad.predicate == predicate)
-            groups: dict[NamedNode, list[Quad]] = {}
-            for quad in chain(self.inserted, self.deleted):
-                groups.setdefault(quad.predicate, []).append(quad)
-            self._quads_by_predicate = groups
-        return self._quads_by_predicate.get(predicate, ())
+        if not self.is_large:
+            return self
+        groups = [group for predicate, group in self.group_by_predicate().items() if is_wanted(predicate)]
+        return ChangedQuads(
+            chain.from_iterable(group.inserted for group in groups),
+            chain.from_iterable(group.deleted for group in groups),
+        )
 
     def with_elements(self, outcomes: Sequence[ElementOutcome], displaced: Sequence[QuadDelta] = ()) -> QuadDelta:
         """Return the same change with `element_outcomes` and `displaced`, several times faster than `replace`."""
@@ -105,8 +127,8 @@ class QuadDelta:
         if readable_graphs is None:
             return QuadCounts(len(self.inserted), len(self.deleted))
         return QuadCounts._make(
-            sum(graph_name_for_rights(quad.graph_name) in readable_graphs for quad in quads)
-            for quads in (self.inserted, self.deleted)
+            sum(count for graph, count in counts.items() if graph_name_for_rights(graph) in readable_graphs)
+            for counts in (count_by_graph(self.inserted), count_by_graph(self.deleted))
         )
 
     def restricted_to_graphs(self, readable_graphs: GraphSet) -> QuadDelta:

@@ -14,6 +14,7 @@ from pyoxigraph import Store
 from triplewire.broker.rights import ALL_RIGHTS, GraphSet, Rights
 
 from .deltas import ElementOutcome, QuadCounts, QuadDelta
+from .quad_sets import LargeQuadSet
 
 
 class NamedCall(NamedTuple):
@@ -132,6 +133,9 @@ class GraphStoreWrite:
     `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set.
     `idempotency_key`, `sender_client_id`, `request_digest`, `is_bulk` and `author` are as in `Update`. An `is_internal`
     write stores events that a stream has accepted, so a broker that is stopping still applies it.
+
+    `prepared_quads` has a large document once more, as the embedded store would hold it, with new blank nodes. That
+    store then does not parse `triples` (`broker/update/document_lines.py`).
     """
 
     operation: GraphStoreOperation
@@ -146,6 +150,7 @@ class GraphStoreWrite:
     precondition: GraphPrecondition | None = None
     is_internal: bool = False
     author: str = field(default="", compare=False)
+    prepared_quads: LargeQuadSet | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

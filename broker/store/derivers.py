@@ -50,7 +50,7 @@ class Derivers:
             if delta.created_graphs or delta.implicitly_created_graphs:
                 refuse_derived_graphs(delta.created_graphs | delta.implicitly_created_graphs)
             return delta
-        delta = protect_derived_graphs(delta, self._pause)
+        delta = protect_derived_graphs(delta)
         if self.reasoner is not None:
             with self._dataset.deleted_quad_tracker.measure_evaluation():
                 delta = self.reasoner.add_consequences(delta, rights)

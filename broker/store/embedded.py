@@ -36,6 +36,7 @@ from triplewire.broker.model import (
     Update,
     VariableValues,
 )
+from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
@@ -389,5 +390,5 @@ def _needs_right_to_append(delta: QuadDelta, rights: Rights) -> bool:
     """Check whether a client inserts into a graph that it may append to, but not write."""
     if rights.writable_graphs is None:
         return False
-    graphs = {quad.graph_name for each in (delta, *delta.displaced) for quad in each.inserted}
+    graphs = {graph for each in (delta, *delta.displaced) for graph in list_graphs(each.inserted)}
     return any(not rights.may_write(graph_name_for_rights(graph)) and not is_derived_graph(graph) for graph in graphs)

@@ -9,6 +9,7 @@ import pyoxigraph
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.update.blank_nodes import keep_unchanged_blank_nodes
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.elements import ElementPlan, plan_elements
 from triplewire.broker.update.planners import build_update_planners
@@ -62,7 +63,14 @@ class UpdatePlanning:
 
     def plan_elements(self, store: pyoxigraph.Store, update: Update) -> ElementPlan:
         """Return the change that the update of an input asks for, with the outcome of each element."""
-        return plan_elements(update, partial(self._plan_with_effects, store), store)
+        has_before = update.elements is not None and update.elements.before is not None
+        plan = self._plan_replacement if has_before else self._plan_with_effects
+        return plan_elements(update, partial(plan, store), store)
+
+    def _plan_replacement(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+        """Plan the update of a feed whose `before` deletes what the previous document has inserted."""
+        delta, effects = self._plan_with_effects(store, update)
+        return keep_unchanged_blank_nodes(store, delta, update.planning_rights, self._pause), effects
 
     def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
         plan = partial(self._plan_with_effects, store)

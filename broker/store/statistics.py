@@ -264,7 +264,8 @@ class Statistics:
             return
         changed: list[_PredicateState] = []
         # No other thread uses the pending counters, so this loop, which can be long, does not need the lock.
-        for quads, is_insert in ((delta.inserted, True), (delta.deleted, False)):
+        part = delta.narrow(lambda predicate: None in predicates or str(predicate) in predicates)
+        for quads, is_insert in ((part.inserted, True), (part.deleted, False)):
             for quad in quads:
                 for predicate in (predicates.get(str(quad.predicate)), predicates.get(None)):
                     if predicate is not None:

@@ -5,46 +5,39 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
-from itertools import chain, filterfalse
+from itertools import filterfalse
 from typing import TypeAlias, TypeVar
 
 import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph, refuse_derived_graphs
+from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, refuse_derived_graphs
+from triplewire.broker.journal.line_sets import amend_quad_set, exclude_graphs
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.quad_sets import list_graphs
 
-from .quad_sets import ShardedQuadSet, amend_quad_set
 from .staged import PendingQuadChanges
 
 # Called between batches of quads, to let other threads use the store.
 Pause: TypeAlias = Callable[[], None] | None
 
 _Graph = TypeVar("_Graph")
-_QUADS_PER_PAUSE = 1024
 
 
-def protect_derived_graphs(delta: QuadDelta, pause: Pause) -> QuadDelta:
+def protect_derived_graphs(delta: QuadDelta) -> QuadDelta:
     """Return a client's delta without its deletions from derived graphs, which follow only their sources.
 
     Raises:
         Forbidden: The delta creates a derived graph, or inserts into one.
     """
-    inserted_count = len(delta.inserted)
-    protected: set[Quad] | ShardedQuadSet = ShardedQuadSet() if delta.is_large else set()
-    for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
-        if parse_derived_graph(quad.graph_name) is not None:
-            if number <= inserted_count:
-                refuse_derived_graphs([quad.graph_name])
-            protected.update([quad])
-        if not number % _QUADS_PER_PAUSE and pause is not None:
-            pause()
-    if not (protected or delta.created_graphs or delta.dropped_graphs or delta.emptied_graphs):
+    refuse_derived_graphs(list_graphs(delta.inserted))
+    protected_graphs = set(filter(is_derived_graph, list_graphs(delta.deleted)))
+    if not (protected_graphs or delta.created_graphs or delta.dropped_graphs or delta.emptied_graphs):
         return delta
     refuse_derived_graphs(delta.created_graphs)
     return replace(
         delta,
-        deleted=amend_quad_set(delta.deleted, protected, frozenset()),
+        deleted=exclude_graphs(delta.deleted, protected_graphs) if protected_graphs else delta.deleted,
         dropped_graphs=_exclude_derived_graphs(delta.dropped_graphs),
         emptied_graphs=_exclude_derived_graphs(delta.emptied_graphs),
     )

@@ -10,10 +10,12 @@ import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
+from triplewire.broker.journal.line_sets import QuadLines
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadDelta
 from triplewire.broker.rights import graph_name_for_rights
 
 from .authorization import authorize_operation, check_graph_permission
+from .blank_nodes import keep_unchanged_blank_nodes
 from .operations import ClearOperation, GraphWildcard
 from .staged import PendingQuadChanges
 from .templates import parse_trig
@@ -24,18 +26,21 @@ def compute_graph_write_delta(
 ) -> QuadDelta:
     """Return the quads that a Graph Store PUT, POST or DELETE would insert and delete, without writing them.
 
-    `pause` is called between batches, to let other threads use the store.
+    A PUT keeps the blank nodes that it does not change. `pause` is called between batches, to let other threads use
+    the store.
 
     Raises:
         GraphNotFound: The graph to delete does not exist.
         RequestError: The body is invalid, or the client may not write the graph.
     """
     staged = PendingQuadChanges(store, write.rights, pause)
+    if write.prepared_quads is not None:
+        staged.switch_to_lines()
     if write.is_whole_dataset:
         _collect_dataset_write_changes(staged, write)
     else:
         _collect_graph_write_changes(staged, write, base_iri)
-    return staged.build_delta()
+    return keep_unchanged_blank_nodes(store, staged.build_delta(), write.rights, pause, is_put=True)
 
 
 def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWrite, base_iri: str) -> None:
@@ -56,6 +61,9 @@ def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWr
         return
     if isinstance(graph, NamedNode):
         staged.create_graph(graph)
+    if isinstance(write.prepared_quads, QuadLines):
+        staged.insert_lines(graph, write.prepared_quads.get_lines(graph))
+        return
     # The triples are parsed as TriG, because rebuilding each quad with its graph takes ten times as long as parsing.
     graph_name = "" if write.graph is None else str(graph)
     with contextlib.closing(parse_trig((graph_name, "{", write.triples, "\n}"), base_iri)) as quads:
@@ -71,4 +79,8 @@ def _collect_dataset_write_changes(staged: PendingQuadChanges, write: GraphStore
         graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
         for graph in graphs:
             staged.drop_graph(graph)
-    staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))
+    if isinstance(write.prepared_quads, QuadLines):
+        for graph in write.prepared_quads.count_by_graph():
+            staged.insert_lines(graph, write.prepared_quads.get_lines(graph))
+    else:
+        staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))

@@ -23,7 +23,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
+from pyoxigraph import DefaultGraph, Literal, NamedNode, QuerySolutions
 
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import RequestError, RequestTooLarge
@@ -41,6 +41,7 @@ from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
+from .blank_nodes import keep_unchanged_blank_nodes
 from .canonical import check_term_lengths
 from .effects import Effect
 from .operations import (
@@ -205,7 +206,10 @@ class UpdateDeltaBuilder:
                     self._simulate_add_copy_or_move(operation)
                 case LoadOperation():
                     raise AssertionError("documents are fetched before a plan is made")
-        return self._pending_changes.build_delta()
+        delta = self._pending_changes.build_delta()
+        if effects is None and any(isinstance(operation, ClearOperation) for operation in self._operations):
+            return keep_unchanged_blank_nodes(self._store, delta, self._rights, self._yield_gil)
+        return delta
 
     def _simulate_insert_or_delete_data(self, index: int, operation: InsertOrDeleteDataOperation) -> None:
         values: Solution = {}
@@ -299,14 +303,9 @@ class UpdateDeltaBuilder:
             self._require_graph_exists(source)
         if not self._pending_changes.has_graph(source):
             return
-        is_asserted_only = self._has_inferred_triples(source)
-        quads = [
-            Quad(quad.subject, quad.predicate, quad.object, target)
-            for quad in self._pending_changes.list_quads(source, is_asserted_only=is_asserted_only)
-        ]
         if operation.sparql_keyword != "ADD":
             self._pending_changes.clear_graph(target)
-        self._pending_changes.insert(quads)
+        self._pending_changes.add_graph(source, target, is_asserted_only=self._has_inferred_triples(source))
         if operation.sparql_keyword == "MOVE":
             self._pending_changes.drop_graph(source)
 

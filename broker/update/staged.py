@@ -1,25 +1,33 @@
-"""A view of the store with the changes that a request has computed, but that are not written yet."""
+"""A view of the store with the changes that a request has computed, but that are not written yet.
+
+The changes are built-in sets of quads at first. When they grow, or when a large graph or document is involved, they
+become sets of lines (`broker/journal/line_sets.py`). Whole graphs are then read and compared as text.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from functools import partial
+from itertools import filterfalse, islice
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import refuse_derived_graphs
+from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.journal.line_sets import QuadLines, parse_if_small, parse_lines, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
 from .effects import Effect
-from .quad_sets import CompressedQuadSet, ShardedQuadSet
+from .graph_lines import read_graph_lines
 from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
 _MAX_QUADS_IN_BUILTIN_SET = 50_000  # these take 25 MB
+_MAX_GRAPH_SIZE_READ_AS_QUADS = 2000
 
 
 class PendingQuadChanges:
@@ -38,9 +46,13 @@ class PendingQuadChanges:
         self.effect: Effect | None = None
         self._store = store
         self._rights = rights
-        self._yield_gil = yield_gil
-        self._inserted_quads: set[Quad] | CompressedQuadSet = set()
-        self._deleted_quads: set[Quad] | ShardedQuadSet = set()
+        self._yield_gil = yield_gil or (lambda: None)
+        self._inserted_quads: set[Quad] | QuadLines = set()
+        self._deleted_quads: set[Quad] | QuadLines = set()
+        # The stored triples of the graphs that were cleared as lines, which saves a lookup for each inserted line.
+        self._asserted_lines = QuadLines()
+        self._inferred_lines = QuadLines()
+        self._graphs_read_as_lines: set[GraphName] = set()
         self._created_graphs: set[NamedNode] = set()
         self._dropped_graphs: set[NamedNode] = set()
         self._emptied_graphs: set[GraphName] = set()
@@ -54,30 +66,55 @@ class PendingQuadChanges:
         """Stage the insertion of quads, and the creation of their graphs."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
-            if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._rights.may_append, "add to")
+            graphs = {quad.graph_name for quad in canonical_quads}
+            self._prepare_insertion(graphs)
             if self.effect is not None:
                 self.effect.inserted.update(canonical_quads)
             self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
-            graphs = {quad.graph_name for quad in canonical_quads}
-            self._emptied_graphs -= graphs
-            for graph in graphs:
-                if isinstance(graph, NamedNode):
-                    self.create_graph(graph)
-            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-                plain_set = self._inserted_quads
-                self._inserted_quads = CompressedQuadSet()
-                for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
-                    self._inserted_quads.update(packed_batch)
+            if len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
+                self.switch_to_lines()
+
+    def insert_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
+        """Stage the insertion of canonical lines into a graph, and its creation. This does not add to `effect`."""
+        inserted, deleted = self.switch_to_lines()
+        for batch in split_into_batches(lines):
+            self._prepare_insertion({graph})
+            inserted.add_lines(graph, self._select_unasserted_lines(graph, batch))
+            deleted.remove_lines(graph, batch)
+            self._yield_gil()
+
+    def _prepare_insertion(self, graphs: set[GraphName]) -> None:
+        if self._rights is not ALL_RIGHTS:
+            _check_permissions(graphs, self._rights.may_append, "add to")
+        self._emptied_graphs -= graphs
+        for graph in graphs:
+            if isinstance(graph, NamedNode):
+                self.create_graph(graph)
+
+    def _select_unasserted_lines(self, graph: GraphName, lines: list[bytes]) -> Iterable[bytes]:
+        """Return those of some lines that the store does not have in a graph, or has only inferred."""
+        if graph in self._graphs_read_as_lines:
+            return filterfalse(self._asserted_lines.get_lines(graph).__contains__, lines)
+        if graph in self._created_graphs:
+            return lines
+        return [line for line, quad in zip(lines, parse_lines(graph, lines), strict=True) if quad not in self._store]
+
+    def switch_to_lines(self) -> tuple[QuadLines, QuadLines]:
+        """Hold the changes as lines from now on, and return the inserted and the deleted ones."""
+        if not isinstance(self._inserted_quads, QuadLines):
+            self._inserted_quads = QuadLines(self._inserted_quads)
+        if not isinstance(self._deleted_quads, QuadLines):
+            self._deleted_quads = QuadLines(self._deleted_quads)
+        return self._inserted_quads, self._deleted_quads
 
     def delete(self, quads: Iterable[Quad]) -> None:
         """Stage the deletion of quads. Their graphs remain even if they become empty, as in Oxigraph."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
             if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._rights.may_write, "delete from")
+                _check_permissions(list_graphs(canonical_quads), self._rights.may_write, "delete from")
             self._log_deletion(canonical_quads)
             self._mark_deleted([quad for quad in canonical_quads if quad in self._store])
             if self._inserted_quads:
@@ -85,18 +122,61 @@ class PendingQuadChanges:
 
     def clear_graph(self, graph: GraphName) -> None:
         """Stage the deletion of all quads of a graph."""
-        stored_quads = self._store.quads_for_pattern(None, None, None, graph)
+        stored_quads = self._read_small_graph(graph)
+        if stored_quads is None:
+            self._clear_lines(graph)
+        else:
+            self._clear_quads(graph, stored_quads)
+        if not isinstance(graph, BlankNode):
+            self._emptied_graphs.add(graph)
+
+    def _read_small_graph(self, graph: GraphName) -> Iterable[Quad] | None:
+        """Return the stored quads of a graph, or None if it is better read as lines."""
+        if self.effect is not None:  # it needs every quad as an object
+            return self._store.quads_for_pattern(None, None, None, graph)
+        if isinstance(self._inserted_quads, QuadLines):
+            return None
+        quads = list(islice(self._store.quads_for_pattern(None, None, None, graph), _MAX_GRAPH_SIZE_READ_AS_QUADS + 1))
+        return quads if len(quads) <= _MAX_GRAPH_SIZE_READ_AS_QUADS else None
+
+    def _clear_quads(self, graph: GraphName, stored_quads: Iterable[Quad]) -> None:
         for batch in self._split_into_batches(stored_quads):
-            if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(batch, self._rights.may_write, "delete from")
+            _check_permissions([graph], self._rights.may_write, "delete from")
             self._log_deletion(batch)
             self._mark_deleted(batch)
         if self._inserted_quads:
             staged_quads = [quad for quad in self._inserted_quads if quad.graph_name == graph]
             self._log_deletion(staged_quads)
             self._inserted_quads.difference_update(staged_quads)
-        if not isinstance(graph, BlankNode):
-            self._emptied_graphs.add(graph)
+
+    def _clear_lines(self, graph: GraphName) -> None:
+        inserted, deleted = self.switch_to_lines()
+        self._read_stored_lines(graph)
+        for stored in (self._asserted_lines, self._inferred_lines):
+            if lines := stored.get_lines(graph):
+                _check_permissions([graph], self._rights.may_write, "delete from")
+                deleted.add_lines(graph, lines)
+        inserted.remove_lines(graph, list(inserted.get_lines(graph)))
+
+    def _read_stored_lines(self, graph: GraphName) -> None:
+        """Add a graph's stored triples to `_asserted_lines` and `_inferred_lines`, unless they are there already."""
+        if graph in self._graphs_read_as_lines:
+            return
+        read_graph_lines(self._store, graph, partial(self._asserted_lines.add_lines, graph), self._yield_gil)
+        if (marker_graph := self._find_marker_graph(graph)) is not None:
+            read_graph_lines(self._store, marker_graph, partial(self._inferred_lines.add_lines, graph), self._yield_gil)
+            self._asserted_lines.remove_lines(graph, self._inferred_lines.get_lines(graph))
+        self._graphs_read_as_lines.add(graph)
+
+    def _find_marker_graph(self, graph: GraphName) -> NamedNode | None:
+        """Return the graph that repeats the inferred triples of a graph, if the store has one."""
+        if isinstance(graph, BlankNode):
+            return None
+        try:
+            marker_graph = DerivedKind.INFERRED.name_graph(graph)
+        except ValueError:  # a lenient parser has admitted the graph's name
+            return None
+        return marker_graph if self._store.contains_named_graph(marker_graph) else None
 
     def _log_deletion(self, quads: Iterable[Quad]) -> None:
         if self.effect is not None:
@@ -104,10 +184,19 @@ class PendingQuadChanges:
 
     def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)
-        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-            plain_set = self._deleted_quads
-            self._deleted_quads = ShardedQuadSet()
-            self._deleted_quads.update(plain_set)
+        if len(self._deleted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
+            self.switch_to_lines()
+
+    def add_graph(self, source: GraphRef, target: GraphRef, *, is_asserted_only: bool) -> None:
+        """Stage the insertion into `target` of the triples that `source` has after the staged changes.
+
+        With `is_asserted_only`, the inferred triples of `source` are left out.
+        """
+        if self._read_small_graph(source) is None:
+            self.insert_lines(target, self._list_lines(source, is_asserted_only=is_asserted_only))
+        else:
+            quads = self.list_quads(source, is_asserted_only=is_asserted_only)
+            self.insert(Quad(quad.subject, quad.predicate, quad.object, target) for quad in quads)
 
     def list_quads(self, graph: GraphName, *, is_asserted_only: bool = False) -> list[Quad]:
         """Return the quads that a graph has after the staged changes, with or without the inferred ones."""
@@ -116,6 +205,17 @@ class PendingQuadChanges:
             stored = [quad for quad in batch if quad in self._store] if is_asserted_only else batch
             matches += [quad for quad in stored if quad not in self._deleted_quads] if self._deleted_quads else stored
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
+
+    def _list_lines(self, graph: GraphName, *, is_asserted_only: bool) -> list[bytes]:
+        """Return the lines that a graph has after the staged changes, with or without the inferred ones."""
+        inserted, deleted = self.switch_to_lines()
+        self._read_stored_lines(graph)
+        deleted_lines = deleted.get_lines(graph)
+        lines = [line for line in self._asserted_lines.get_lines(graph) if line not in deleted_lines]
+        if not is_asserted_only:
+            lines += [line for line in self._inferred_lines.get_lines(graph) if line not in deleted_lines]
+        lines += inserted.get_lines(graph)
+        return lines
 
     def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
         """Yield the quads in batches.
@@ -127,8 +227,7 @@ class PendingQuadChanges:
             yield batch
             if len(batch) < _QUADS_PER_BATCH:
                 return
-            if self._yield_gil is not None:
-                self._yield_gil()
+            self._yield_gil()
 
     def has_graph(self, graph: GraphRef) -> bool:
         """Return whether a graph exists after the staged changes. The default graph always exists."""
@@ -166,19 +265,30 @@ class PendingQuadChanges:
 
         A graph that is created by its first quad is listed as implied, not as created.
         """
-        implied = {quad.graph_name for quad in self._inserted_quads} if self._created_graphs else set()
+        if self._graphs_read_as_lines:
+            self._spare_inferred_lines()
+        implied = list_graphs(self._inserted_quads) if self._created_graphs else set()
         return QuadDelta(
-            inserted=self._inserted_quads,
-            deleted=self._deleted_quads,
+            inserted=parse_if_small(self._inserted_quads),
+            deleted=parse_if_small(self._deleted_quads),
             created_graphs=frozenset(self._created_graphs - implied),
             dropped_graphs=frozenset(self._dropped_graphs),
             emptied_graphs=frozenset(self._emptied_graphs),
             implicitly_created_graphs=frozenset(self._created_graphs & implied),
         )
 
+    def _spare_inferred_lines(self) -> None:
+        """Keep the inferred triples of the graphs that were cleared and filled again, so that the delta stays small.
 
-def _check_quad_permissions(quads: Iterable[Quad], is_permitted: Callable[[str], bool], action: str) -> None:
-    for graph in {quad.graph_name for quad in quads}:
+        The reasoner deletes those that no longer follow.
+        """
+        _, deleted = self.switch_to_lines()
+        for graph in self._graphs_read_as_lines - self._emptied_graphs:
+            deleted.remove_lines(graph, self._inferred_lines.get_lines(graph))
+
+
+def _check_permissions(graphs: Iterable[GraphName], is_permitted: Callable[[str], bool], action: str) -> None:
+    for graph in graphs:
         name = graph_name_for_rights(graph)
         if not is_permitted(name):
             graph_description = f"the graph <{name}>" if name else "the default graph"

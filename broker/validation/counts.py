@@ -73,8 +73,9 @@ class ResultCounts:
             self._count(store.quads_for_pattern(report, OMITTED_CHECKS, None, report), 1)
 
     def _record_write(self, delta: QuadDelta) -> None:
-        self._count(delta.inserted, 1)
-        self._count(delta.deleted, -1)
+        part = delta.narrow(_COUNTED_PROPERTIES.__contains__)
+        self._count(part.inserted, 1)
+        self._count(part.deleted, -1)
         for graph in delta.dropped_graphs:
             self.by_source.pop(find_report_source(graph), None)
 

@@ -39,8 +39,9 @@ class Violation(NamedTuple):
 
 def find_new_violations(delta: QuadDelta, dataset: Dataset) -> list[Violation]:
     """Return the violations that an unwritten delta adds to the reports, except for those that replace old ones."""
-    added = _list_violations(delta.inserted)
-    if not added or not (removed := _list_violations(delta.deleted)):
+    severities = delta.narrow(_SEVERITY.__eq__)
+    added = _list_violations(severities.inserted)
+    if not added or not (removed := _list_violations(severities.deleted)):
         return added
 
     def is_new_node(node: BlankNode, source: SourceGraph) -> bool:

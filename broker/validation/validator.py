@@ -26,12 +26,12 @@ from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.derived_graphs import CHECKS_NOTHING, FAILURE, PENDING, SKIPPED_PARTS, DerivedKind, SourceGraph
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestTooLarge
+from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query
 from triplewire.broker.rights import Rights
 from triplewire.broker.store.computation import ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
-from triplewire.broker.update.quad_sets import amend_quad_set
 
 from .counts import ResultCounts, find_report_source
 from .data_graph import StoreReader

@@ -24,6 +24,7 @@ from .parse_errors import describe_parse_error
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
+_FORMATS_WITHOUT_GRAPHS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE)
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
 
 
@@ -94,6 +95,10 @@ def to_ntriples(documents: list[RdfDocument], base: str, max_depth: int) -> str:
     Raises:
         RequestError: A document is malformed, has named graphs, or is nested deeper than `max_depth`.
     """
+    if all(document.format in _FORMATS_WITHOUT_GRAPHS for document in documents):
+        # These quads are in the default graph, so their N-Quads are N-Triples. That saves an object for each.
+        quads = chain.from_iterable(parse_quads(document, base, max_depth) for document in documents)
+        return join_in_chunks(_serialize_in_chunks(quads, RdfFormat.N_QUADS))
     triples = chain.from_iterable(_parse_triples(document, base, max_depth) for document in documents)
     return join_in_chunks(_serialize_in_chunks(triples, RdfFormat.N_TRIPLES))
 

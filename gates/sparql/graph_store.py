@@ -14,7 +14,9 @@ import logging
 import re
 import time
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 from urllib.parse import urljoin
 from uuid import uuid4
 
@@ -35,6 +37,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.model.queries import QuadDump
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights
+from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
@@ -59,6 +62,20 @@ _IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _ALL_QUADS_QUERY = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
 _NOT_IN_NAMED_GRAPH_FILTER = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
 _TSV_QUAD_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
+
+
+class _Upload(NamedTuple):
+    """The RDF of a PUT or POST.
+
+    Attributes:
+        text: The document as N-Triples or N-Quads.
+        fingerprint: A hash by which a retry is recognized. It is empty if the request has no idempotency key.
+        can_skip_parsing: Whether the core can take the text as lines.
+    """
+
+    text: str
+    fingerprint: str
+    can_skip_parsing: bool
 
 
 class GraphStoreGate:
@@ -235,15 +252,9 @@ class GraphStoreGate:
         precondition = self._read_precondition(request, graph, names_graph=names_graph)
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
-            quads, fingerprint = await self._read_rdf_body_and_fingerprint(
-                request, target, request.url, to_asserted_nquads
-            )
-            await self._apply_write(
-                GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True, precondition=precondition),
-                fingerprint,
-                request,
-                response,
-            )
+            upload = await self._read_upload(request, target, request.url, to_asserted_nquads)
+            write = GraphStoreWrite(edit, None, upload.text, rights, is_whole_dataset=True, precondition=precondition)
+            await self._apply_upload(write, upload, request, response)
             return
         if not names_graph:
             if edit is GraphStoreOperation.REPLACE:
@@ -252,11 +263,26 @@ class GraphStoreGate:
                 )
             # Graph Store Protocol, 5.5: a POST to the store itself creates a graph and returns its location.
             graph = f"{request.url.rstrip('/')}/{uuid4()}"
-        triples, fingerprint = await self._read_rdf_body_and_fingerprint(
-            request, target, graph or request.url, to_ntriples
-        )
-        write = GraphStoreWrite(edit, graph, triples, rights, precondition=precondition)
-        await self._apply_write(write, fingerprint, request, response, location=None if names_graph else graph)
+        upload = await self._read_upload(request, target, graph or request.url, to_ntriples)
+        write = GraphStoreWrite(edit, graph, upload.text, rights, precondition=precondition)
+        await self._apply_upload(write, upload, request, response, location=None if names_graph else graph)
+
+    async def _apply_upload(
+        self,
+        write: GraphStoreWrite,
+        upload: _Upload,
+        request: HttpRequest,
+        response: HttpResponse,
+        location: str | None = None,
+    ) -> None:
+        """Apply a PUT or POST. A large document is prepared on a thread, so that no other update waits for that."""
+        # Only a remote store has no digests, and it takes the text.
+        if self._digests is None or not upload.can_skip_parsing:
+            await self._apply_write(write, upload.fingerprint, request, response, location)
+            return
+        quads = await asyncio.to_thread(read_document_lines, write)
+        await self._apply_write(replace(write, prepared_quads=quads), upload.fingerprint, request, response, location)
+        await asyncio.to_thread(quads.clear)  # freeing millions of lines would block the event loop
 
     async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.client_access.rights
@@ -274,17 +300,14 @@ class GraphStoreGate:
                 raise
             await response.send(204, None)  # do not reveal that the graph does not exist
 
-    async def _read_rdf_body_and_fingerprint(
+    async def _read_upload(
         self,
         request: HttpRequest,
         target: str,
         base: str,
         convert: Callable[[list[RdfDocument], str, int], str],
-    ) -> tuple[str, str]:
-        """Return the RDF in the body as serialized by `convert`, and a hash by which a retry of the request is known.
-
-        The hash is empty if the request has no idempotency key.
-        """
+    ) -> _Upload:
+        """Read the RDF in a request's body, and serialize it with `convert`."""
         try:
             body = await request.read_body()
         except RequestTooLarge as error:
@@ -306,7 +329,7 @@ class GraphStoreGate:
         if text is None:
             documents = await self._contexts.inline(request, documents, base)
             text = await asyncio.to_thread(convert, documents, base, nesting)
-        return text, fingerprint
+        return _Upload(text, fingerprint, can_skip_parsing(documents, text))
 
     async def _apply_write(
         self,

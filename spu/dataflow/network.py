@@ -7,13 +7,14 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice, repeat
 from typing import Any, TypeAlias
 
 from pyoxigraph import DefaultGraph, Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
+from triplewire.broker.model.deltas import ChangedQuads
 from triplewire.broker.write_budget import WriteBudget
 
 from .compile_queue import CompileQueue
@@ -23,7 +24,7 @@ from .run import Allowance, Budget
 from .tables import MAX_CACHED_BUCKET_SIZE, QuadTable
 
 _MAX_CACHED_TERMS = 200_000  # about 35 MB; the caches start afresh when they are full
-_MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its compressed quads
+_MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its lines
 _MIN_STEPS_WITHOUT_BACKGROUND = 2_000_000
 _STEPS_PER_CHANGED_QUAD, _EXTRA_S_PER_CHANGED_QUAD = 50, 0.0001  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
@@ -199,7 +200,7 @@ class Network:
         changed_quads: list[QuadTable] = []
         changed_paths: dict[PathTable, None] = {}
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
-        quads_by_predicate = self._group_by_predicate(delta, is_huge=is_huge)
+        quads_by_predicate = self._group_by_predicate(delta)
         for predicate in sorted(quads_by_predicate):  # a stable order, because `changed_tables` is a key of caches
             for table, quads in self._quad_tables[predicate].distribute(quads_by_predicate[predicate], is_huge=is_huge):
                 table.open(quads, is_huge=is_huge)
@@ -211,17 +212,26 @@ class Network:
             path_table.open()
         self.changed_tables = (*changed_quads, *changed_paths)
 
-    def _group_by_predicate(self, delta: QuadDelta, *, is_huge: bool) -> Mapping[str, _QuadChanges]:
+    def _group_by_predicate(self, delta: QuadDelta) -> Mapping[str, _QuadChanges]:
         """Return the changed quads with their weights, for each predicate that has a table."""
-        if is_huge:
-            predicates = {_ANY_PREDICATE, *(quad.predicate.value for quad, _ in _WeightedQuads(delta))}
-            return {predicate: _WeightedQuads(delta, predicate) for predicate in predicates & self._quad_tables.keys()}
+        groups = self._share_groups(delta) if delta.is_large else self._build_groups(delta)
+        return {**groups, _ANY_PREDICATE: _WeightedQuads(delta)} if _ANY_PREDICATE in self._quad_tables else groups
+
+    def _share_groups(self, delta: QuadDelta) -> Mapping[str, _QuadChanges]:
+        """Return the groups that a large delta has built for all its readers, such as the networks of histories."""
+        return {
+            predicate.value: _WeightedQuads(group)
+            for predicate, group in delta.group_by_predicate().items()
+            if predicate.value in self._quad_tables
+        }
+
+    def _build_groups(self, delta: QuadDelta) -> Mapping[str, _QuadChanges]:
         groups: dict[str, list[tuple[Quad, int]]] = {}
         for quads, weight in ((delta.deleted, -1), (delta.inserted, 1)):
             for quad in quads:
                 if (predicate := quad.predicate.value) in self._quad_tables:
                     groups.setdefault(predicate, []).append((quad, weight))
-        return {**groups, _ANY_PREDICATE: _WeightedQuads(delta)} if _ANY_PREDICATE in self._quad_tables else groups
+        return groups
 
     def trim_caches(self) -> None:
         """Empty the caches if they are full. The reachabilities stay if they take at most half the room."""
@@ -320,13 +330,9 @@ def _find_new_subjects(delta: QuadDelta, match_quads: QuadMatcher) -> set[Any]:
 
 @dataclass(frozen=True, slots=True)
 class _WeightedQuads:
-    """The quads of a delta, or those with one predicate, each with its weight."""
+    """The quads of a delta, or a part of them, each with its weight."""
 
-    delta: QuadDelta
-    predicate: str = _ANY_PREDICATE
+    change: QuadDelta | ChangedQuads
 
     def __iter__(self) -> Iterator[tuple[Quad, int]]:
-        for quads, weight in ((self.delta.deleted, -1), (self.delta.inserted, 1)):
-            for quad in quads:
-                if self.predicate in {_ANY_PREDICATE, quad.predicate.value}:
-                    yield quad, weight
+        return chain(zip(self.change.deleted, repeat(-1)), zip(self.change.inserted, repeat(1)))

@@ -49,6 +49,7 @@ from pyoxigraph import Quad
 
 from triplewire.broker.errors import BackgroundPreferred, BrokerError, CannotRunOnCore, TooManyRowsForCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term, new_row_counter
+from triplewire.broker.model.deltas import ChangedQuads
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
 from triplewire.spu.instances import QueryTemplateInstance
@@ -428,7 +429,7 @@ class DataflowSpu(Spu):
         """Return the result change of each affected query. The network must have begun the write."""
         assert delta is not None, "the dataflow is only used with a store that reports exact deltas"
         for missed in self._missed_writes.values():
-            missed.add(self._select_relevant(delta.inserted), self._select_relevant(delta.deleted))
+            missed.add(*self._select_relevant(delta))
         network, now_ns = self._network, dataset.now_ns
         run = Run(dataset, network.budget, (now_ns, now_ns), {}, {}, {}, network.changed_tables)
         quad_count = len(delta.inserted) + len(delta.deleted)
@@ -436,9 +437,16 @@ class DataflowSpu(Spu):
             quad_count = sum(len(table.read_changes()) for table in self._tables.values())
         return self._propagate(run, quad_count)
 
-    def _select_relevant(self, quads: Iterable[Quad]) -> Iterable[Quad]:
+    def _select_relevant(self, delta: QuadDelta) -> ChangedQuads:
+        """Return the changed quads whose predicates the plan reads."""
         predicates = {pattern.predicate for pattern in self.watched_patterns or ()}
-        return quads if None in predicates else (quad for quad in quads if quad.predicate in predicates)
+        if None in predicates:
+            return ChangedQuads(delta.inserted, delta.deleted)
+        part = delta.narrow(predicates.__contains__)
+        return ChangedQuads(
+            (quad for quad in part.inserted if quad.predicate in predicates),
+            (quad for quad in part.deleted if quad.predicate in predicates),
+        )
 
     def after_time_passed(
         self, due_timestamps: Iterable[Term], previous_ns: int, dataset: DatasetView

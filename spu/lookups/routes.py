@@ -56,7 +56,7 @@ class RouteWalker:
         """Return the path by which the neighbor cache knows a step, unless the write changes where the step leads."""
         delta = self._quad_delta
         for predicate, _ in hop.predicates:
-            if predicate is None or delta.is_large or any(delta.quads_with_predicate(predicate)):
+            if predicate is None or delta.is_large or predicate in delta.group_by_predicate():
                 return None
         return _to_link_path(hop)
 

@@ -52,8 +52,9 @@ class PointTracker:
         predicates = {pattern.predicate for pattern in self._spu.watched_patterns or ()}
         if None in predicates:
             return delta
-        inserted = {quad for quad in delta.inserted if quad.predicate in predicates}
-        return QuadDelta(inserted, {quad for quad in delta.deleted if quad.predicate in predicates})
+        part = delta.narrow(predicates.__contains__)
+        inserted = {quad for quad in part.inserted if quad.predicate in predicates}
+        return QuadDelta(inserted, {quad for quad in part.deleted if quad.predicate in predicates})
 
     def compute_change(self, delta: QuadDelta, dataset: DatasetView, time_ms: int) -> Change | None:
         """Return the change for a delta that has already been applied to `dataset`, or None if no row has changed.

@@ -44,8 +44,11 @@ def test_store_dump_has_the_same_lines_as_the_journal(some):
 
 @given(st.frozensets(quads))
 @examples()
-def test_normalized_lines_equal_freshly_serialized_lines(some):
-    assert normalize_nquads(serialize_quads(some)) == serialize_quads(list(parse_quads(serialize_quads(some))))
+def test_normalized_lines_equal_those_of_a_store(some):
+    store = pyoxigraph.Store()
+    store.extend(some)
+    normalized = normalize_nquads(serialize_quads(some))
+    assert sorted(normalized.split(b"\n")) == sorted(serialize_quads(list(store)).split(b"\n"))
 
 
 @given(st.frozensets(quads))

@@ -89,3 +89,24 @@ def test_store_failure_during_recovery_raises_store_error(journal, tmp_path):
     record(journal, replacements(1).deltas)
     with pytest.raises(StoreError, match="could not be filled from the journal: No space left"):
         recover(tmp_path, FullStore())
+
+
+def test_value_that_another_oxigraph_spelled_differently_stays_deleted(tmp_path, monkeypatch):
+    def build_reading(text):
+        return frozenset(pyoxigraph.parse(f"<urn:hall> <urn:t> {text} .", pyoxigraph.RdfFormat.TURTLE))
+
+    def append(delta):
+        journal = Journal.open(tmp_path, CONFIG)
+        record(journal, [delta])
+        journal.close()
+
+    with monkeypatch.context() as patch:
+        for module in ("segment", "segments"):
+            patch.setattr(f"triplewire.broker.journal.{module}.OXIGRAPH_VERSION", "0.9.99")
+        append(QuadDelta(build_reading("2.15E1"), frozenset()))
+    store = pyoxigraph.Store()
+    recover(tmp_path, store)
+    append(QuadDelta(build_reading("18"), frozenset(store)))
+    store = pyoxigraph.Store()
+    recover(tmp_path, store)
+    assert set(store) == build_reading("18")

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.deltas import EX, XSD, ModelDataset, examples
+from support.large_writes import use_lines_for_few_quads
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import QuadDelta
@@ -134,5 +135,6 @@ def test_deleting_a_noncanonical_literal_removes_its_stored_canonical_form():
 
 
 def test_staged_changes_in_large_quad_sets_equal_those_of_writing_to_a_copy_of_the_store(monkeypatch):
+    use_lines_for_few_quads(monkeypatch)
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)
     run_state_machine_as_test(StagedChangesMatchACopy)

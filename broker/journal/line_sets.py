@@ -1,0 +1,303 @@
+"""The set of quads for large deltas, which holds lines of N-Triples instead of Python objects.
+
+Theory of operation. Oxigraph dumps, loads and serializes text several times faster than Python can handle `Quad`
+objects, and equal triples are equal lines (quad_lines.py). So a large write compares the lines of a document with those
+of a dump, and passes the difference to the journal and the store as text.
+
+In this module, a *line* is one triple without the final dot and line feed. A line has no graph, so that COPY and MOVE
+can put the same lines into another graph.
+
+Subscriptions, histories and retention need objects, but only for the predicates that they watch. The lines are
+therefore grouped by predicate once, and each group is parsed when it is first read. Later readers get the same objects,
+unless the set is so large that they would take more memory than the store.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from itertools import islice, repeat
+from typing import Any, TypeVar
+
+from pyoxigraph import DefaultGraph, NamedNode, Quad
+
+from triplewire.broker.model import GraphName
+from triplewire.broker.model.quad_sets import LargeQuadSet
+
+from .quad_lines import parse_quads, serialize_quads
+
+LINE_END = b" .\n"
+# One call on this many lines holds the GIL for about a millisecond.
+_LINES_PER_BATCH = 1000
+_MAX_CACHED_QUADS = 500_000  # about 250 MB
+_MAX_QUADS_PARSED_AT_ONCE = 5000
+_MAX_BYTES_PARSED_AT_ONCE = 1_000_000
+_BYTES_PER_BLOCK = 150_000
+
+_RESOURCE_PATTERN = rb"<[^>]*+>|_:[^ ]++"
+_OBJECT_PATTERN = rb'<<\( .* \)>>|%b|"[^"\\]*+(?>\\.[^"\\]*+)*+"(?>\^\^<[^>]*+>|@[^ ]++)?+' % _RESOURCE_PATTERN
+_TRIPLE_AND_GRAPH_REGEX = re.compile(
+    rb"^((?:%b) <[^>]*+> (?:%b))(?: (%b))? \.$" % (_RESOURCE_PATTERN, _OBJECT_PATTERN, _RESOURCE_PATTERN), re.MULTILINE
+)
+_PREDICATE_REGEX = re.compile(rb"(?:%b) (<[^>]*+>).*+\n?" % _RESOURCE_PATTERN)
+
+_T = TypeVar("_T")
+
+
+class QuadLines(LargeQuadSet):
+    """A set of quads, held as the lines of each graph in the order in which they were added.
+
+    Only the thread that builds the set may change it. After that, any thread may read it.
+    """
+
+    def __init__(self, quads: Iterable[Quad] = ()) -> None:
+        self._lines_by_graph: dict[GraphName, dict[bytes, None]] = {}
+        self._count = 0
+        self._groups: dict[NamedNode, _PredicateGroup] | None = None
+        self.update(quads)
+
+    def get_lines(self, graph: GraphName) -> Collection[bytes]:
+        """Return the lines of one graph. The result is valid until the set changes or is freed."""
+        return self._lines_by_graph.get(graph, ())
+
+    def add_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
+        """Add lines to a graph. Oxigraph must have written them, and they must read back as the same triples."""
+        own_lines = self._lines_by_graph.setdefault(graph, {})
+        earlier_count = len(own_lines)
+        if isinstance(lines, dict):  # from `get_lines`; a copy needs no lookups, and takes 30 ms for a million lines
+            own_lines.update(lines)
+        else:
+            for batch in split_into_batches(lines):
+                own_lines.update(zip(batch, repeat(None)))
+        self._record_change(graph, earlier_count)
+
+    def remove_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
+        """Remove lines from a graph, and ignore those that it does not have."""
+        if (own_lines := self._lines_by_graph.get(graph)) is not None:
+            earlier_count = len(own_lines)
+            for line in lines:
+                own_lines.pop(line, None)
+            self._record_change(graph, earlier_count)
+
+    def _record_change(self, graph: GraphName, earlier_count: int) -> None:
+        count = len(self._lines_by_graph[graph])
+        self._count += count - earlier_count
+        self._groups = None
+        if not count:
+            del self._lines_by_graph[graph]
+
+    def update(self, quads: Iterable[Quad]) -> None:
+        """Add quads to the set. Raise `MalformedRequest` if a quad can't be serialized."""
+        if isinstance(quads, QuadLines):
+            for graph in quads.count_by_graph():
+                self.add_lines(graph, quads.get_lines(graph))
+            return
+        for batch in split_into_batches(quads):
+            quads_by_graph = defaultdict(list)
+            for quad in batch:
+                quads_by_graph[quad.graph_name].append(quad)
+            for graph, group in quads_by_graph.items():
+                self.add_lines(graph, serialize_quads(group).split(_format_line_end(graph))[:-1])
+
+    def difference_update(self, quads: Iterable[Quad]) -> None:
+        """Remove quads from the set, and ignore those that it does not contain."""
+        if isinstance(quads, QuadLines):
+            for graph in quads.count_by_graph():
+                self.remove_lines(graph, quads.get_lines(graph))
+            return
+        lines_by_graph = defaultdict(list)
+        for quad in quads:
+            if (graph := quad.graph_name) in self._lines_by_graph:
+                lines_by_graph[graph].append(format_line(quad))
+        for graph, lines in lines_by_graph.items():
+            self.remove_lines(graph, lines)
+
+    def clear(self) -> None:
+        """Remove all quads. They are freed one by one, so that other threads can run meanwhile."""
+        self._count = 0
+        self._groups = None
+        while self._lines_by_graph:
+            _, lines = self._lines_by_graph.popitem()
+            while lines:
+                lines.popitem()
+
+    def count_by_graph(self) -> Mapping[GraphName, int]:
+        """Implement `LargeQuadSet`."""
+        return {graph: len(lines) for graph, lines in self._lines_by_graph.items()}
+
+    def iter_nquads(self) -> Iterator[bytes]:
+        """Implement `LargeQuadSet`."""
+        # This is a generator, so that the set lives, and keeps its lines, for as long as an iteration does.
+        yield from _join_into_blocks(self._lines_by_graph)
+
+    def group_by_predicate(self) -> Mapping[NamedNode, Collection[Quad]]:
+        """Implement `LargeQuadSet`."""
+        groups = self._groups
+        if groups is None:
+            groups = self._groups = self._build_groups()
+        return groups
+
+    def _build_groups(self) -> dict[NamedNode, _PredicateGroup]:
+        lines_by_predicate: dict[bytes, dict[GraphName, list[bytes]]] = defaultdict(dict)
+        for graph, lines in self._lines_by_graph.items():
+            lines_in_graph = defaultdict(list)
+            for batch in split_into_batches(lines):
+                for predicate, line in zip(_PREDICATE_REGEX.findall(b"\n".join(batch)), batch, strict=True):
+                    lines_in_graph[predicate].append(line)
+            for predicate, group in lines_in_graph.items():
+                lines_by_predicate[predicate][graph] = group
+        is_cached = self._count <= _MAX_CACHED_QUADS
+        return {
+            _parse_line(b"<urn:s> %b <urn:o>" % predicate).predicate: _PredicateGroup(groups, is_cached=is_cached)
+            for predicate, groups in lines_by_predicate.items()
+        }
+
+    def __contains__(self, quad: object) -> bool:
+        if not isinstance(quad, Quad):
+            return False
+        lines = self._lines_by_graph.get(quad.graph_name)
+        return lines is not None and format_line(quad) in lines
+
+    def __iter__(self) -> Iterator[Quad]:
+        if self._count > _MAX_CACHED_QUADS:
+            yield from _parse_blocks(self._lines_by_graph)
+        else:
+            for group in self.group_by_predicate().values():
+                yield from group
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __del__(self) -> None:
+        self.clear()
+
+
+class _PredicateGroup(Collection[Quad]):
+    """The quads of a `QuadLines` that have one predicate. With `is_cached`, they are parsed only once."""
+
+    def __init__(self, lines_by_graph: dict[GraphName, list[bytes]], *, is_cached: bool) -> None:
+        self._lines_by_graph = lines_by_graph
+        self._count = sum(map(len, lines_by_graph.values()))
+        self._is_cached = is_cached
+        self._quads: list[Quad] = []
+
+    def __iter__(self) -> Iterator[Quad]:
+        # This is a generator, so that the group lives, and keeps its lists, for as long as an iteration does.
+        if self._is_cached and not self._quads:
+            self._quads = list(_parse_blocks(self._lines_by_graph))
+        yield from self._quads or _parse_blocks(self._lines_by_graph)
+
+    def __contains__(self, quad: object) -> bool:
+        return any(quad == own_quad for own_quad in self)
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __del__(self) -> None:
+        """Free the lines and quads in batches, so that other threads can run meanwhile."""
+        lists: list[list[Any]] = [self._quads, *self._lines_by_graph.values()]
+        for items in lists:
+            while items:
+                del items[-_LINES_PER_BATCH:]
+
+
+def format_line(quad: Quad) -> bytes:
+    """Return the line of a quad's triple."""
+    return str(quad.triple).encode()
+
+
+def split_ntriples(text: bytes) -> list[bytes]:
+    """Split N-Triples that Oxigraph has written into lines."""
+    return text.split(LINE_END)[:-1]
+
+
+def parse_lines(graph: GraphName, lines: Collection[bytes]) -> Iterator[Quad]:
+    """Yield the quad of each line in a graph, in order."""
+    return _parse_blocks({graph: lines})
+
+
+def split_nquads_by_graph(text: bytes) -> dict[GraphName, list[bytes]]:
+    """Return the lines of each graph in N-Quads that Oxigraph has written. Raise `SyntaxError` for other text."""
+    matches = _TRIPLE_AND_GRAPH_REGEX.findall(text)
+    if len(matches) != text.count(b"\n"):
+        raise SyntaxError("a line is not a quad as Oxigraph writes it")
+    lines_by_name = defaultdict(list)
+    for line, name in matches:
+        lines_by_name[name].append(line)
+    return {_parse_line(b"<urn:s> <urn:p> <urn:o> " + name).graph_name: lines for name, lines in lines_by_name.items()}
+
+
+def read_quad_set(text: bytes) -> AbstractSet[Quad]:
+    """Return the quads of N-Quads that Oxigraph has written, as lines if they are many. Raises SyntaxError."""
+    if len(text) <= _MAX_BYTES_PARSED_AT_ONCE:
+        return frozenset(parse_quads(text))
+    quads = QuadLines()
+    start = 0
+    while start < len(text):
+        end = text.find(b"\n", start + _BYTES_PER_BLOCK) + 1 or len(text)
+        for graph, lines in split_nquads_by_graph(text[start:end]).items():
+            quads.add_lines(graph, lines)
+        start = end
+    return quads
+
+
+def parse_if_small(quads: AbstractSet[Quad]) -> AbstractSet[Quad]:
+    """Return a few quads as a built-in set, which is faster for them, and many quads unchanged."""
+    if isinstance(quads, QuadLines) and len(quads) <= _MAX_QUADS_PARSED_AT_ONCE:
+        return {quad for block in quads.iter_nquads() for quad in parse_quads(block)}
+    return quads
+
+
+def amend_quad_set(base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]) -> AbstractSet[Quad]:
+    """Return `(base - removed) | added`, without parsing a large set."""
+    if not (removed or added):
+        return base
+    if not (isinstance(base, QuadLines) or isinstance(added, QuadLines)):
+        return (base - removed) | added
+    quads = QuadLines(base)
+    quads.difference_update(removed)
+    quads.update(added)
+    return quads
+
+
+def exclude_graphs(quads: AbstractSet[Quad], graphs: Container[GraphName]) -> AbstractSet[Quad]:
+    """Return the quads that are in none of `graphs`, without parsing a large set."""
+    if not isinstance(quads, QuadLines):
+        return {quad for quad in quads if quad.graph_name not in graphs}
+    remaining = QuadLines()
+    for graph in quads.count_by_graph():
+        if graph not in graphs:
+            remaining.add_lines(graph, quads.get_lines(graph))
+    return remaining
+
+
+def split_into_batches(items: Iterable[_T]) -> Iterator[list[_T]]:
+    """Yield lines or quads in lists that are small enough for one call that holds the GIL."""
+    remaining = iter(items)
+    while batch := list(islice(remaining, _LINES_PER_BATCH)):
+        yield batch
+
+
+def _format_line_end(graph: GraphName) -> bytes:
+    """Return what follows a line in the N-Quads of a graph."""
+    return LINE_END if isinstance(graph, DefaultGraph) else f" {graph}".encode() + LINE_END
+
+
+def _join_into_blocks(lines_by_graph: Mapping[GraphName, Collection[bytes]]) -> Iterator[bytes]:
+    for graph, lines in lines_by_graph.items():
+        line_end = _format_line_end(graph)
+        for batch in split_into_batches(lines):
+            yield line_end.join([*batch, b""])
+
+
+def _parse_blocks(lines_by_graph: Mapping[GraphName, Collection[bytes]]) -> Iterator[Quad]:
+    for block in _join_into_blocks(lines_by_graph):
+        # The parser must not outlive this step, because it is bound to the thread that created it.
+        yield from list(parse_quads(block))
+
+
+def _parse_line(line: bytes) -> Quad:
+    (quad,) = parse_quads(line + LINE_END)
+    return quad

@@ -1,0 +1,63 @@
+"""Questions about a set of quads that the sets of large deltas can answer without parsing their quads."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from typing import TypeVar
+
+from pyoxigraph import NamedNode, Quad
+
+from .terms import GraphName
+
+_T = TypeVar("_T")
+
+
+class LargeQuadSet(AbstractSet[Quad]):
+    """The interface of a set that holds its quads as text. `QuadLines` in `broker/journal` implements it.
+
+    Iterating over such a set parses it. Use the functions of this module where they suffice.
+    """
+
+    @classmethod
+    def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
+        """Build the result of a set operator as a frozenset."""
+        return frozenset(items)
+
+    @abstractmethod
+    def count_by_graph(self) -> Mapping[GraphName, int]:
+        """Return the number of quads in each graph that has any."""
+
+    @abstractmethod
+    def group_by_predicate(self) -> Mapping[NamedNode, Collection[Quad]]:
+        """Return the quads of each predicate. A group is parsed only if the caller iterates over it."""
+
+    @abstractmethod
+    def iter_nquads(self) -> Iterator[bytes]:
+        """Yield the quads as blocks of N-Quads, which have passed the check of `serialize_quads`."""
+
+
+def list_graphs(quads: Iterable[Quad]) -> set[GraphName]:
+    """Return the graphs in which `quads` occur."""
+    if isinstance(quads, LargeQuadSet):
+        return set(quads.count_by_graph())
+    return {quad.graph_name for quad in quads}
+
+
+def count_by_graph(quads: Iterable[Quad]) -> Mapping[GraphName, int]:
+    """Return how many of `quads` are in each graph that has any."""
+    if isinstance(quads, LargeQuadSet):
+        return quads.count_by_graph()
+    return Counter(quad.graph_name for quad in quads)
+
+
+def group_by_predicate(quads: Iterable[Quad]) -> Mapping[NamedNode, Collection[Quad]]:
+    """Return `quads` by their predicate."""
+    if isinstance(quads, LargeQuadSet):
+        return quads.group_by_predicate()
+    groups: dict[NamedNode, list[Quad]] = {}
+    for quad in quads:
+        groups.setdefault(quad.predicate, []).append(quad)
+    return groups
