@@ -14,7 +14,7 @@ from .summary_job import GRAPH_PREFIX
 
 
 def check_summary(name: str, config: Config) -> None:
-    """Raise `InvalidSetting` unless the summary has a CONSTRUCT that the broker can run, without blank nodes."""
+    """Raise `InvalidSetting` unless the summary has a CONSTRUCT that the broker can run."""
     from triplewire.gates.history.sparql.checking import check_query
 
     setting = f"summaries.{name}.query"
@@ -24,13 +24,6 @@ def check_summary(name: str, config: Config) -> None:
         template = _parse(sparql, config).syntax_tree.construct_template
     if template is None:
         raise InvalidSetting(setting, "write a CONSTRUCT query, whose triples become the summary's graph")
-    for block in template.elements:
-        if isinstance(block, tree.TriplesBlock) and any(map(_has_blank_node, block.triple_patterns)):
-            raise InvalidSetting(
-                setting,
-                "the template has a blank node, which would be a new one after each run; "
-                'build an IRI instead, as with BIND(IRI(CONCAT(STR(?key), "/recent")) AS ?node)',
-            )
 
 
 def describe_missing_summaries(config: Config) -> list[str]:
@@ -51,7 +44,3 @@ def describe_missing_summaries(config: Config) -> list[str]:
 def _parse(sparql: str, config: Config) -> ParsedSparql[tree.Select]:
     check_query_limits(sparql, config.limits)
     return parse_query(sparql, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
-
-
-def _has_blank_node(triple: tree.Triple) -> bool:
-    return any(isinstance(term, str) and term.startswith("_:") for term in triple)

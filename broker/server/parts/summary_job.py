@@ -11,13 +11,10 @@ import logging
 import time
 from typing import Any
 
-from pyoxigraph import BlankNode, Triple
-
 from triplewire.broker.config import SummaryConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
-from triplewire.broker.journal.quad_lines import parse_quads
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, Term, Update
+from triplewire.broker.errors import BrokerError, RequestTooLarge
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.media import N_TRIPLES
 
@@ -98,7 +95,7 @@ class SummaryJob:
         return True
 
     async def _replace_graph(self) -> None:
-        triples = await asyncio.to_thread(_decode_triples, await self._evaluate_query())
+        triples = await asyncio.to_thread((await self._evaluate_query()).decode)
         # The local scheduler refuses this write if another broker has taken over in the meantime.
         write = GraphStoreWrite(GraphStoreOperation.REPLACE, self._graph, triples, author=self._path)
         await self._scheduler.submit(write)
@@ -116,21 +113,3 @@ class SummaryJob:
         finally:
             results.close()
         return body
-
-
-def _decode_triples(body: bytearray) -> str:
-    """Decode N-Triples. Raise `MalformedRequest` for a blank node, which each write would replace with a new one."""
-    if b"_:" in body:
-        for quad in parse_quads(bytes(body)):
-            if _has_blank_node(quad.triple):
-                raise MalformedRequest(
-                    f"a triple with {quad.predicate} has a blank node, which would be a new one after each run; "
-                    "give that node an IRI, or leave it out with FILTER(!isBlank(?variable))"
-                )
-    return body.decode()
-
-
-def _has_blank_node(term: Term) -> bool:
-    if isinstance(term, Triple):
-        return _has_blank_node(term.subject) or _has_blank_node(term.object)
-    return isinstance(term, BlankNode)

@@ -86,9 +86,6 @@ def start(tmp_path):
         (build_settings(a="SELECT * {}"), "CONSTRUCT"),
         (build_settings(a="DESCRIBE :a"), "CONSTRUCT"),
         (build_settings(a="CLEAR ALL"), "query"),
-        (build_settings(a="CONSTRUCT { ?s :p [ :q 1 ] } { ?s ?p ?o }"), "blank node"),
-        (build_settings(a="CONSTRUCT { ?s :p (1 2) } { ?s ?p ?o }"), "blank node"),
-        (build_settings(a="CONSTRUCT WHERE { _:s ?p ?o }"), "blank node"),
         (build_settings(a=""), "query"),
         (build_settings(0, a=PRESENT), "every_s"),
         (build_settings(**{"a b": PRESENT}), "name"),
@@ -118,7 +115,7 @@ def test_brokers_compare_only_enabled_summaries(check):
 
 
 def test_only_a_changed_result_is_written_and_notified(start, tmp_path):
-    constants = r"""CONSTRUCT { :a :p 1.50, 1e0, "NaN"^^xsd:double, "_:x } \\u0041\n"@EN } {}"""
+    constants = r"""CONSTRUCT { :a :p [ :q (1 2) ], 1.50, 1e0, "NaN"^^xsd:double, "_:x } \\u0041\n"@EN } {}"""
     broker = start(build_settings(a=MAXIMUM, constants=constants, empty="CONSTRUCT {} {}"))
     with Subscriber(broker.running.ws) as subscriber:
         subscriber.subscribe(RESULTS)
@@ -137,13 +134,14 @@ def test_only_a_changed_result_is_written_and_notified(start, tmp_path):
 
 
 def test_failed_run_keeps_the_old_triples_and_is_retried_before_its_interval(start):
-    broker = start(build_settings(a=PRESENT))
+    limits = {"limits": {"body_bytes": 2000}}
+    broker = start(build_settings(a=PRESENT) | limits)
     set_value(broker, "s", 1)
     wait_until(lambda: rows(broker, RESULTS) == ["1"])
-    update(broker, "INSERT DATA { [] :value 2 }")
-    broker.reload(**build_settings(3600, a=PRESENT))
+    update(broker, f"INSERT DATA {{ :t :value {', '.join(map(str, range(50)))} }}")
+    broker.reload(**build_settings(3600, a=PRESENT) | limits)
     wait_until(lambda: "summaries" in broker.health()["problems"])
-    assert "blank node" in broker.health()["problems"]["summaries"]["reason"]
+    assert "limits.body_bytes" in broker.health()["problems"]["summaries"]["reason"]
     assert rows(broker, RESULTS) == ["1"]
     update(broker, "CLEAR DEFAULT")
     wait_until(lambda: broker.health()["status"] == "ok")
