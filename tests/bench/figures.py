@@ -37,6 +37,7 @@ BENCHMARKS = {
     "sizing": ("test_sizing.py", "", {}),
     "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),
     "load": ("test_load_cost.py", "", {}),
+    "refresh": ("test_refresh.py", "", {}),
     "import": ("test_historic_mapping.py", "morph", {"BENCH_ROWS": "100000"}),
     "import-cost": ("test_import_cost.py", "", {}),
     "import-joins": ("test_import_joins.py", "", {}),
