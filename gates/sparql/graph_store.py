@@ -34,8 +34,7 @@ from triplewire.broker.errors import (
     RequestTooLarge,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Query
-from triplewire.broker.model.queries import QuadDump
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDump, Query
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
