@@ -37,10 +37,10 @@ def site(tmp_path):
 class Plant:
     """A secure broker on a small disk. Its input gets numbers, which reach a history and an output."""
 
-    def __init__(self, site, *settings):
+    def __init__(self, site, *settings, data="disk/data"):
         self.site = site
         self.disk = site.folder / "disk"
-        self.data = self.disk / "data"
+        self.data = site.folder / data
         self.accepted = []
         self.receiver = WebhookServer().start()
         site.callback(self.receiver.stop)
@@ -67,7 +67,7 @@ class Plant:
 
     def start(self, *settings):
         """Start the broker, and log in."""
-        self.broker = self.site.start_broker(*self.settings, *settings, data="disk/data")
+        self.broker = self.site.start_broker(*self.settings, *settings, data=self.data)
         self.http = self.site.enter_context(httpx.Client(base_url=self.broker.http, timeout=30))
         if self._secret is None:
             registration = {"register": {"client_identity": "admin", "grant_types": ["client_credentials"]}}
@@ -187,7 +187,8 @@ def test_broker_starts_on_a_full_disk_and_recovers_without_another_restart(site,
     plant.expect_recovery()
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(site, engine):
     """This is the remedy in the manual. Until the operator applies it, the settings keep every record."""
@@ -232,6 +233,18 @@ def test_pruning_spares_the_records_of_a_history_that_waits_for_space(site):
 
     plant.start("journal.keep_bytes=0")
     wait_until(lambda: plant.read_health()["journal"]["first_sequence"] > 1)
+    (plant.disk / "filler").unlink()
+    plant.expect_recovery()
+
+
+def test_output_gets_each_change_that_arrives_while_its_queue_has_no_space(site):
+    plant = Plant(site, f"outputs.a.directory={site.folder / 'disk'}", data="data")
+    plant.expect_recovery()
+    plant.fill_disk()
+    assert plant.send()
+    wait_until(lambda: plant.read_reason("outputs"))
+    assert plant.send()
+    assert plant.send()
     (plant.disk / "filler").unlink()
     plant.expect_recovery()
 

@@ -21,6 +21,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.model import Notification, Query
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange
@@ -41,6 +42,7 @@ log = logging.getLogger("triplewire.gates.connectors")
 _T = TypeVar("_T")
 _SHUTDOWN_GRACE_S = 2.0  # time to wait for the receiver's response at shutdown
 _DELIVERY_POLL_INTERVAL_S = 0.01
+_FULL_DISK_RETRY_S = 0.5
 _SHARING_INTERVAL_S = 1.0  # bounds the time for which a replaced writer keeps sending
 _MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
 
@@ -122,11 +124,7 @@ class OutputConnector(InternalSubscription):
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
-        await self._run_on_queue_file_thread(
-            lambda: self._undelivered_events.enqueue_result_changes(
-                [QueryResultsChange.from_notification(notification) for notification, _ in notifications]
-            )
-        )
+        await self._enqueue_when_there_is_space([notification for notification, _ in notifications])
         self._events_queued_signal.set()
         if self._undelivered_events.is_full:
             self._queue_has_room_signal.clear()
@@ -134,6 +132,29 @@ class OutputConnector(InternalSubscription):
                 f"{self._undelivered_events.queued_bytes:,} bytes are queued; changes are coalesced until half of "
                 "them are sent"
             )
+
+    async def _enqueue_when_there_is_space(self, notifications: list[Notification]) -> None:
+        """Store notifications in the queue. On a full disk, retry while the subscription holds the later ones.
+
+        Ending the subscription instead would lose the first updates after the disk has space again, such as the
+        backlog of an input that raises an alarm and clears it.
+        """
+
+        def enqueue() -> None:
+            changes = [QueryResultsChange.from_notification(notification) for notification in notifications]
+            self._undelivered_events.enqueue_result_changes(changes)
+
+        while True:
+            try:
+                await self._run_on_queue_file_thread(enqueue)
+            except StoreError as error:
+                if not is_out_of_space(error):
+                    raise
+                self.last_error = error.description
+                await asyncio.sleep(_FULL_DISK_RETRY_S)
+            else:
+                self.last_error = ""
+                return
 
     async def _run_delivery_loop(self) -> None:
         while not (self.is_receiver_permanently_gone or self._is_delivery_stopped):
