@@ -218,13 +218,22 @@ def parse_lines(graph: GraphName, lines: Collection[bytes]) -> Iterator[Quad]:
     return _parse_blocks({graph: lines})
 
 
+def split_nquads(text: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the line and the graph of each quad that Oxigraph has written. The default graph is empty.
+
+    Raises:
+        SyntaxError: The text has another form.
+    """
+    statements: list[tuple[bytes, bytes]] = _TRIPLE_AND_GRAPH_REGEX.findall(text)
+    if len(statements) != text.count(b"\n"):
+        raise SyntaxError("a line is not a quad as Oxigraph writes it")
+    return statements
+
+
 def split_nquads_by_graph(text: bytes) -> dict[GraphName, list[bytes]]:
     """Return the lines of each graph in N-Quads that Oxigraph has written. Raise `SyntaxError` for other text."""
-    matches = _TRIPLE_AND_GRAPH_REGEX.findall(text)
-    if len(matches) != text.count(b"\n"):
-        raise SyntaxError("a line is not a quad as Oxigraph writes it")
     lines_by_name = defaultdict(list)
-    for line, name in matches:
+    for line, name in split_nquads(text):
         lines_by_name[name].append(line)
     return {_parse_line(b"<urn:s> <urn:p> <urn:o> " + name).graph_name: lines for name, lines in lines_by_name.items()}
 

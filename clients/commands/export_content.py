@@ -11,7 +11,6 @@ sorted by graph and subject.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from hashlib import blake2b
@@ -28,6 +27,7 @@ from triplewire.broker.derived_graphs import (
     is_derived_graph,
     parse_derived_graph,
 )
+from triplewire.broker.journal.line_sets import split_nquads
 from triplewire.broker.rdf_files.chunks import CHUNK_BYTES, open_chunks
 from triplewire.broker.rdf_files.line_spool import LineSpool, join_into_blocks
 from triplewire.broker.rdf_files.writing import LOSSLESS_FORMATS, find_inexpressible_part, write_quads
@@ -36,14 +36,6 @@ from triplewire.broker.wire.serializers import select_prefixes_for_lines
 
 from .export_sources import Selection
 
-_IRI_PATTERN: Final = rb"<[^>]*+>"
-_NODE_PATTERN: Final = rb"(?:%b|_:[^ ]++)" % _IRI_PATTERN
-_LITERAL_PATTERN: Final = rb'"(?>[^"\\]++|\\.)*+"(?:\^\^%b|@[^ ]++)?' % _IRI_PATTERN
-_OBJECT_PATTERN: Final = rb"(?:<<\( .* \)>>|%b|%b)" % (_NODE_PATTERN, _LITERAL_PATTERN)
-# The groups are the triple and the graph, which is empty for the default graph.
-_LINE_REGEX: Final = re.compile(
-    rb"^(%b %b %b) (?:(%b) )?\.\n" % (_NODE_PATTERN, _IRI_PATTERN, _OBJECT_PATTERN, _NODE_PATTERN), re.MULTILINE
-)
 _DERIVED_IRI_STARTS: Final = tuple(f"<{prefix}".encode() for prefix in DERIVED_NAME_PREFIXES)
 _NOT_A_DUMP_MESSAGE: Final = "the broker's data is not N-Quads with one quad on each line"
 
@@ -155,10 +147,10 @@ class ExportContent:
 
 
 def _split_lines(block: bytes) -> list[tuple[bytes, bytes]]:
-    statements: list[tuple[bytes, bytes]] = _LINE_REGEX.findall(block)
-    if len(statements) != block.count(b"\n"):
-        raise click.ClickException(_NOT_A_DUMP_MESSAGE)
-    return statements
+    try:
+        return split_nquads(block)
+    except SyntaxError as error:
+        raise click.ClickException(_NOT_A_DUMP_MESSAGE) from error
 
 
 def _format_graph(graph: SourceGraph) -> bytes:
