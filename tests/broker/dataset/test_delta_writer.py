@@ -36,7 +36,7 @@ def test_exclusive_write_that_fails_midway_is_rolled_back(history):
     store = pyoxigraph.Store()
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         before = ModelDataset.of(store)
-        if delta.inserted and not (delta.created_graphs or delta.dropped_graphs):
+        if delta.inserted:
             implied = frozenset({quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()})
             with pytest.raises(StoreError, match="full"):
                 write_delta_without_isolation(FullStore(store), replace(delta, implicitly_created_graphs=implied))
@@ -45,11 +45,33 @@ def test_exclusive_write_that_fails_midway_is_rolled_back(history):
         assert ModelDataset.of(store) == world
 
 
+def test_failed_move_restores_its_graphs():
+    store = pyoxigraph.Store()
+    empty, created, target = (NamedNode(f"{EX}{name}") for name in ("empty", "created", "target"))
+    store.add_graph(empty)
+    store.extend(Quad(P, P, Literal(number), G) for number in range(200))
+    before = ModelDataset.of(store)
+    moved = frozenset(Quad(*quad.triple, target) for quad in store)
+    delta = QuadDelta(
+        moved,
+        frozenset(store),
+        created_graphs=frozenset([created]),
+        dropped_graphs=frozenset([G, empty]),
+        implicitly_created_graphs=frozenset([target]),
+    )
+    with pytest.raises(StoreError, match="full"):
+        write_delta_without_isolation(FullStore(store), delta)
+    assert ModelDataset.of(store) == before
+
+
 class FullStore:
     """A store whose `extend` writes all quads but the last, and then fails."""
 
     def __init__(self, store):
-        self.add, self.remove, self.remove_graph = store.add, store.remove, store.remove_graph
+        self._store = store
+
+    def __getattr__(self, name):
+        return getattr(self._store, name)
 
     def extend(self, quads):
         for quad in list(quads)[:-1]:

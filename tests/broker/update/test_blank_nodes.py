@@ -163,8 +163,11 @@ def test_stored_node_that_an_update_copies_keeps_its_own_label(store):
     assert list_blank_nodes(store, G) == list_blank_nodes(store, f"{EX}h")
 
 
-def test_node_that_an_update_moves_elsewhere_is_not_kept(store):
+@pytest.mark.parametrize("is_same_update", [True, False])
+def test_node_that_was_copied_elsewhere_is_not_kept_by_an_update(store, is_same_update):
     put(store, FAULT)
+    if not is_same_update:
+        update(store, "ADD :g TO :h")
     update(store, f"ADD :g TO :h ; CLEAR GRAPH :g ; INSERT DATA {{ GRAPH :g {{ {FAULT} }} }}")
     assert list_blank_nodes(store, G).isdisjoint(list_blank_nodes(store, f"{EX}h"))
 
