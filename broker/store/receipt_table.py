@@ -223,7 +223,7 @@ class IdempotencyReceiptTable:
         """Forget the expired receipts, and the users who have none left."""
         self._receipts_by_opaque_key.remove_oldest_while(self._is_expired)
         for client_id, users in list(self._users_by_client.items()):
-            users.intersection_update(set(filter(self._has_receipts, users)))
+            users.difference_update([user for user in users if not self._has_receipts(user)])
             if not users:
                 del self._users_by_client[client_id]
 

@@ -151,6 +151,9 @@ def test_idempotency_keys_are_remembered_after_a_kill_and_in_a_backup(tmp_path):
 
 @pytest.mark.slow
 def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_a_restart(tmp_path):
+    (tmp_path / "broker.toml").write_text(
+        '[inputs.votes]\nreceive = true\nupdate = "INSERT DATA { [] <urn:posted> ?n }"\nbindings = {n = "$.n"}\n'
+    )
     with ExitStack() as stack:
         provider = RunningProvider.start()
         stack.callback(provider.stop)
@@ -162,10 +165,12 @@ def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_
         def vote(broker, person):
             headers = tokens[person] | {"Idempotency-Key": "vote"}
             response = httpx.post(f"{broker.http}/update", data={"update": build_insert("vote")}, headers=headers)
-            return REPLAYED in response.raise_for_status().headers
+            posted = httpx.post(f"{broker.http}/inputs/votes", json={"n": 1}, headers=headers)
+            (is_replayed,) = {REPLAYED in each.raise_for_status().headers for each in (response, posted)}
+            return is_replayed
 
         def start(*arguments):
-            broker = RunningBroker.start(*arguments, memory=False)
+            broker = RunningBroker.start(*arguments, "--config", str(tmp_path / "broker.toml"), memory=False)
             stack.callback(lambda: broker.alive and broker.stop())
             return broker
 
