@@ -7,6 +7,9 @@ of an equal node that the same delta deletes (blank_node_matching.py).
 That only renames new nodes, provided that nothing else refers to the old node afterwards. A label that another graph
 uses is therefore not kept. Graphs that the client may not read are an exception, because the delta would reveal which
 nodes they use.
+
+The client sees which labels the readable graphs keep. That must depend neither on the content of a hidden graph, nor on
+whether the delta changes it. So if the delta has new lines in both kinds of graphs, only the readable ones take part.
 """
 
 from __future__ import annotations
@@ -50,11 +53,22 @@ def keep_unchanged_blank_nodes(
     old_lines = _select_lines_with_labels(delta.deleted, store.__contains__) if new_lines else {}
     if not old_lines:
         return delta
+    changed_graphs: AbstractSet[GraphName] = delta.list_changed_graphs()
+    hidden_graphs = {graph for graph in changed_graphs if not rights.may_read(graph_name_for_rights(graph))}
+    hidden_lines: _LinesByGraph = {}
+    if not hidden_graphs.issuperset(new_lines):
+        changed_graphs -= hidden_graphs
+        hidden_lines = _restrict_to_graphs(new_lines, hidden_graphs)
+        new_lines = _restrict_to_graphs(new_lines, changed_graphs)
+        old_lines = _restrict_to_graphs(old_lines, changed_graphs)
     new = BlankNodeGraph(new_lines, pause)
     matches = match_blank_nodes(new, BlankNodeGraph(old_lines, pause))
-    usage = _NodeUsage(store, delta, rights)
+    hidden_labels = BlankNodeGraph(hidden_lines, pause).keys
+    usage = _NodeUsage(store, delta, changed_graphs, rights)
 
     def can_rename(new_label: Label, old_label: Label) -> bool:
+        if new_label in hidden_labels:  # the node must have the same label in all its graphs
+            return False
         if is_put:
             return not usage.is_in_unchanged_graph(old_label)
         return old_label not in new.keys and usage.is_new(new_label) and usage.is_deleted(old_label)
@@ -77,18 +91,24 @@ def _select_lines_with_labels(quads: AbstractSet[Quad], is_wanted: Callable[[Qua
     return lines_by_graph
 
 
+def _restrict_to_graphs(lines_by_graph: _LinesByGraph, graphs: AbstractSet[GraphName]) -> _LinesByGraph:
+    return {graph: lines for graph, lines in lines_by_graph.items() if graph in graphs}
+
+
 def _may_have_blank_node(quad: Quad) -> bool:
     return isinstance(quad.subject, BlankNode) or isinstance(quad.object, BlankNode | Triple)
 
 
 class _NodeUsage:
-    """The use of blank nodes in a store, before and after a delta."""
+    """The use of blank nodes before and after a delta, in the readable graphs and in `changed_graphs`."""
 
-    def __init__(self, store: pyoxigraph.Store, delta: QuadDelta, rights: Rights) -> None:
+    def __init__(
+        self, store: pyoxigraph.Store, delta: QuadDelta, changed_graphs: AbstractSet[GraphName], rights: Rights
+    ) -> None:
         self._store = store
         self._deleted = delta.deleted
         self._rights = rights
-        self._changed_graphs = delta.list_changed_graphs()
+        self._changed_graphs = changed_graphs
         self._has_annotations = next(iter(store.quads_for_pattern(None, _REIFIES, None, None)), None) is not None
 
     def is_new(self, label: Label) -> bool:
@@ -121,11 +141,12 @@ class _NodeUsage:
         return graph in self._changed_graphs or self._rights.may_read(graph_name_for_rights(graph))
 
     def _find_quads(self, node: BlankNode) -> list[Quad]:
-        """Return the quads that have a node, and the annotations of their triples."""
+        """Return the quads that have a node, and the annotations of their visible triples."""
         match = self._store.quads_for_pattern
         quads = [*match(node, None, None, None), *match(None, None, node, None)]
         if self._has_annotations:
-            quads += [annotation for quad in quads for annotation in match(None, _REIFIES, quad.triple, None)]
+            for quad in list(filter(self._is_visible, quads)):
+                quads += match(None, _REIFIES, quad.triple, None)
         return quads
 
 

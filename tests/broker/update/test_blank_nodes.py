@@ -28,6 +28,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.update.combined import build_element_update
 
 G = f"{EX}g"
+READS_ONLY_G = Rights(readable_graphs=frozenset([G]))
 FAULT = ":pump :fault [ :code 7 ] ."
 
 
@@ -57,8 +58,8 @@ def put(store, document, graph=G, rights=ALL_RIGHTS):
     return write(store, build_put(document, graph, rights))
 
 
-def update(store, text):
-    return store.apply_update(Update(PROLOGUE + text))
+def update(store, text, rights=ALL_RIGHTS):
+    return store.apply_update(Update(PROLOGUE + text, rights=rights))
 
 
 def list_predicates(quads):
@@ -135,6 +136,36 @@ def test_result_does_not_depend_on_a_graph_that_the_client_may_not_read(store):
     put(store, FAULT)
     update(store, "COPY :g TO :hidden")
     assert not put(store, FAULT, rights=rights)
+
+
+@pytest.mark.parametrize("pin", [1, 2])
+@pytest.mark.parametrize("operation", ["INSERT", "DELETE"])
+def test_result_does_not_reveal_whether_a_hidden_graph_changes(store, operation, pin):
+    update(store, "INSERT DATA { GRAPH :g { _:a :p 1 } GRAPH :hidden { _:a :p 1 . :bob :pin 1 } }")
+    guess = f"{operation} DATA {{ GRAPH :hidden {{ :bob :pin {pin} }} }}"
+    delta = update(store, f"CLEAR GRAPH :g ; INSERT DATA {{ GRAPH :g {{ [] :p 1 }} }} ; {guess}", READS_ONLY_G)
+    assert delta.count_quads(frozenset([G])) == (0, 0)
+
+
+@pytest.mark.parametrize("pin", [1, 2])
+def test_annotation_does_not_reveal_whether_a_hidden_graph_has_its_triple(store, pin):
+    data = f"GRAPH :g {{ _:a :p 1 }} GRAPH :hidden {{ _:a :pin {pin} }} GRAPH :h {{ << _:a :pin 1 >> :p 1 }}"
+    update(store, f"INSERT DATA {{ {data} }}")
+    assert not put(store, "[] :p 1 .", rights=Rights(readable_graphs=frozenset([G, f"{EX}h"])))
+
+
+@pytest.mark.parametrize("pin", [1, 2])
+def test_new_node_that_a_hidden_graph_shares_stays_one_node(store, pin):
+    insert = "INSERT DATA { GRAPH :g { _:a :p 1 } GRAPH :hidden { _:a :pin %d } }"
+    update(store, insert % 1)
+    delta = update(store, f"CLEAR GRAPH :g ; CLEAR GRAPH :hidden ; {insert % pin}", READS_ONLY_G)
+    assert delta.count_quads(frozenset([G])) == (1, 1)
+    assert list_blank_nodes(store, G) == list_blank_nodes(store, f"{EX}hidden")
+
+
+def test_client_that_may_only_write_a_graph_keeps_its_nodes(store):
+    put(store, FAULT, f"{EX}hidden")
+    assert not put(store, FAULT, f"{EX}hidden", READS_ONLY_G)
 
 
 def test_dataset_put_keeps_a_node_only_if_the_same_graphs_share_it(store):
