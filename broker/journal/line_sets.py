@@ -29,12 +29,12 @@ from triplewire.broker.model.quad_sets import LargeQuadSet
 from .quad_lines import parse_quads, serialize_quads
 
 LINE_END = b" .\n"
-# One call on this many lines holds the GIL for about a millisecond.
-_LINES_PER_BATCH = 1000
+# Small enough that a call does not hold the GIL for long, and that malloc needs no system call (`runtime/gc.py`).
+BYTES_PER_BLOCK = 48 * 1024
+_LINES_PER_BATCH = 256
 _MAX_CACHED_QUADS = 500_000  # about 250 MB
 _MAX_QUADS_PARSED_AT_ONCE = 5000
 _MAX_BYTES_PARSED_AT_ONCE = 1_000_000
-_BYTES_PER_BLOCK = 150_000
 
 _RESOURCE_PATTERN = rb"<[^>]*+>|_:[^ ]++"
 _OBJECT_PATTERN = rb'<<\( .* \)>>|%b|"[^"\\]*+(?>\\.[^"\\]*+)*+"(?>\^\^<[^>]*+>|@[^ ]++)?+' % _RESOURCE_PATTERN
@@ -73,13 +73,17 @@ class QuadLines(LargeQuadSet):
                 own_lines.update(zip(batch, repeat(None)))
         self._record_change(graph, earlier_count)
 
-    def remove_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
-        """Remove lines from a graph, and ignore those that it does not have."""
-        if (own_lines := self._lines_by_graph.get(graph)) is not None:
-            earlier_count = len(own_lines)
-            for line in lines:
-                own_lines.pop(line, None)
-            self._record_change(graph, earlier_count)
+    def remove_lines(self, graph: GraphName, lines: Iterable[bytes]) -> list[bytes]:
+        """Remove lines from a graph, and return those that it did not have."""
+        own_lines = self._lines_by_graph.setdefault(graph, {})
+        earlier_count = len(own_lines)
+        missing_lines = [line for line in lines if own_lines.pop(line, True)]
+        self._record_change(graph, earlier_count)
+        return missing_lines
+
+    def remove_graph(self, graph: GraphName) -> None:
+        """Remove all lines of a graph."""
+        self.remove_lines(graph, list(self.get_lines(graph)))
 
     def _record_change(self, graph: GraphName, earlier_count: int) -> None:
         count = len(self._lines_by_graph[graph])
@@ -245,7 +249,7 @@ def read_quad_set(text: bytes) -> AbstractSet[Quad]:
     quads = QuadLines()
     start = 0
     while start < len(text):
-        end = text.find(b"\n", start + _BYTES_PER_BLOCK) + 1 or len(text)
+        end = text.find(b"\n", start + BYTES_PER_BLOCK) + 1 or len(text)
         for graph, lines in split_nquads_by_graph(text[start:end]).items():
             quads.add_lines(graph, lines)
         start = end

@@ -9,14 +9,13 @@ from collections.abc import Iterator, Sequence
 
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
-from triplewire.broker.journal.line_sets import QuadLines, split_nquads_by_graph, split_ntriples
+from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, QuadLines, split_nquads_by_graph, split_ntriples
 from triplewire.broker.model import GraphStoreWrite
 from triplewire.broker.wire.documents import RdfDocument
 
 from .canonical import canonicalize_lines
 
 _MIN_DOCUMENT_CHARS = 100_000
-_CHARS_PER_BLOCK = 150_000
 # The parsers of these formats validate every term, as the core's own parser would.
 _VALIDATED_FORMATS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE, RdfFormat.N_QUADS, RdfFormat.TRIG)
 
@@ -46,6 +45,6 @@ def read_document_lines(write: GraphStoreWrite) -> QuadLines:
 def _split_into_blocks(text: str) -> Iterator[bytes]:
     start = 0
     while start < len(text):
-        end = text.find("\n", start + _CHARS_PER_BLOCK) + 1 or len(text)
+        end = text.find("\n", start + BYTES_PER_BLOCK) + 1 or len(text)
         yield text[start:end].encode()
         start = end

@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterable
 from itertools import filterfalse
 
 import pyoxigraph
-from pyoxigraph import QuerySolutions, RdfFormat
+from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
 
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.journal.line_sets import LINE_END, parse_lines, split_ntriples
+from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, LINE_END, parse_lines, split_ntriples
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 
-_BYTES_PER_BLOCK = 150_000
 # Matches a line that has three terms, if it also has no backslash and no line feed. A literal must have no `>`, which
 # could be the end of a damaged IRI.
 _PLAIN_LINE_PATTERN = (
@@ -48,7 +48,8 @@ def read_graph_lines(
         if b"\\" in block or not _PLAIN_BLOCK_REGEX.fullmatch(block):
             _check_lines_are_stored(store, graph, filterfalse(_is_plain_line, lines))
         line_count += len(lines)
-        take_lines(lines)
+        if lines:
+            take_lines(lines)
         pause()
 
     file = _BlockWriter(take_block)
@@ -56,6 +57,32 @@ def read_graph_lines(
     file.finish()
     if line_count != _count_triples(store, graph):
         raise MalformedRequest(DAMAGED_IRI_MESSAGE)
+
+
+def read_asserted_lines(
+    store: pyoxigraph.Store, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
+) -> None:
+    """Do what `read_graph_lines` does, but leave out the inferred triples."""
+    inferred_lines = read_inferred_lines(store, graph, pause)
+
+    def take_asserted_lines(lines: list[bytes]) -> None:
+        take_lines([line for line in lines if line not in inferred_lines])
+
+    read_graph_lines(store, graph, take_asserted_lines if inferred_lines else take_lines, pause)
+
+
+def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
+    """Return the lines of a graph's inferred triples, which its marker graph repeats. Raises MalformedRequest."""
+    lines: set[bytes] = set()
+    if isinstance(graph, BlankNode):
+        return lines
+    try:
+        marker_graph = DerivedKind.INFERRED.name_graph(graph)
+    except ValueError:  # a lenient parser has admitted the graph's name
+        return lines
+    if store.contains_named_graph(marker_graph):
+        read_graph_lines(store, marker_graph, lines.update, pause)
+    return lines
 
 
 def _is_plain_line(line: bytes) -> bool:
@@ -90,7 +117,7 @@ class _BlockWriter:
 
     def write(self, data: bytes) -> int:
         self._size += len(data)
-        if self._size < _BYTES_PER_BLOCK or LINE_END not in data:
+        if self._size < BYTES_PER_BLOCK or LINE_END not in data:
             self._parts.append(data)
             return len(data)
         end = data.rindex(LINE_END) + len(LINE_END)

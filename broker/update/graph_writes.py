@@ -12,6 +12,7 @@ from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
 from triplewire.broker.journal.line_sets import QuadLines
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadDelta
+from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import graph_name_for_rights
 
 from .authorization import authorize_operation, check_graph_permission
@@ -34,8 +35,6 @@ def compute_graph_write_delta(
         RequestError: The body is invalid, or the client may not write the graph.
     """
     staged = PendingQuadChanges(store, write.rights, pause)
-    if write.prepared_quads is not None:
-        staged.switch_to_lines()
     if write.is_whole_dataset:
         _collect_dataset_write_changes(staged, write)
     else:
@@ -55,15 +54,15 @@ def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWr
         and not staged.has_graph(graph)
     ):
         raise GraphNotFound(f"there is no graph <{write.graph}>")
+    if isinstance(write.prepared_quads, QuadLines) and write.prepared_quads:
+        _stage_prepared_quads(staged, write.prepared_quads, is_merge=is_merge)
+        return
     if not is_merge:
         staged.drop_graph(graph)
     if write.operation is GraphStoreOperation.DROP:
         return
     if isinstance(graph, NamedNode):
         staged.create_graph(graph)
-    if isinstance(write.prepared_quads, QuadLines):
-        staged.insert_lines(graph, write.prepared_quads.get_lines(graph))
-        return
     # The triples are parsed as TriG, because rebuilding each quad with its graph takes ten times as long as parsing.
     graph_name = "" if write.graph is None else str(graph)
     with contextlib.closing(parse_trig((graph_name, "{", write.triples, "\n}"), base_iri)) as quads:
@@ -74,13 +73,23 @@ def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWr
 
 
 def _collect_dataset_write_changes(staged: PendingQuadChanges, write: GraphStoreWrite) -> None:
-    if write.operation is not GraphStoreOperation.MERGE:
+    prepared_quads = write.prepared_quads
+    is_merge = write.operation is GraphStoreOperation.MERGE
+    if not is_merge:
         authorize_operation(ClearOperation(GraphWildcard.ALL, is_drop=True, silent=True), write.rights)
+        replaced_graphs = list_graphs(prepared_quads or ())
         graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
         for graph in graphs:
-            staged.drop_graph(graph)
-    if isinstance(write.prepared_quads, QuadLines):
-        for graph in write.prepared_quads.count_by_graph():
-            staged.insert_lines(graph, write.prepared_quads.get_lines(graph))
+            if graph not in replaced_graphs:
+                staged.drop_graph(graph)
+    if isinstance(prepared_quads, QuadLines):
+        _stage_prepared_quads(staged, prepared_quads, is_merge=is_merge)
     else:
         staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))
+
+
+def _stage_prepared_quads(staged: PendingQuadChanges, quads: QuadLines, *, is_merge: bool) -> None:
+    """Add quads to their graphs, or replace those graphs with them."""
+    stage_lines = staged.insert_lines if is_merge else staged.replace_lines
+    for graph in quads.count_by_graph():
+        stage_lines(graph, quads.get_lines(graph))

@@ -303,9 +303,12 @@ class UpdateDeltaBuilder:
             self._require_graph_exists(source)
         if not self._pending_changes.has_graph(source):
             return
-        if operation.sparql_keyword != "ADD":
-            self._pending_changes.clear_graph(target)
-        self._pending_changes.add_graph(source, target, is_asserted_only=self._has_inferred_triples(source))
+        self._pending_changes.copy_graph(
+            source,
+            target,
+            replaces_target=operation.sparql_keyword != "ADD",
+            is_asserted_only=self._has_inferred_triples(source),
+        )
         if operation.sparql_keyword == "MOVE":
             self._pending_changes.drop_graph(source)
 

@@ -6,14 +6,13 @@ become sets of lines (`broker/journal/line_sets.py`). Whole graphs are then read
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import filterfalse, islice
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
+from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.line_sets import QuadLines, parse_if_small, parse_lines, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
@@ -22,7 +21,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
 from .effects import Effect
-from .graph_lines import read_graph_lines
+from .graph_lines import read_asserted_lines, read_graph_lines, read_inferred_lines
 from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
@@ -49,10 +48,7 @@ class PendingQuadChanges:
         self._yield_gil = yield_gil or (lambda: None)
         self._inserted_quads: set[Quad] | QuadLines = set()
         self._deleted_quads: set[Quad] | QuadLines = set()
-        # The stored triples of the graphs that were cleared as lines, which saves a lookup for each inserted line.
-        self._asserted_lines = QuadLines()
-        self._inferred_lines = QuadLines()
-        self._graphs_read_as_lines: set[GraphName] = set()
+        self._graphs_cleared_as_lines: set[GraphName] = set()
         self._created_graphs: set[NamedNode] = set()
         self._dropped_graphs: set[NamedNode] = set()
         self._emptied_graphs: set[GraphName] = set()
@@ -74,16 +70,33 @@ class PendingQuadChanges:
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
             if len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-                self.switch_to_lines()
+                self._switch_to_lines()
 
     def insert_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
         """Stage the insertion of canonical lines into a graph, and its creation. This does not add to `effect`."""
-        inserted, deleted = self.switch_to_lines()
+        inserted, deleted = self._switch_to_lines()
         for batch in split_into_batches(lines):
             self._prepare_insertion({graph})
-            inserted.add_lines(graph, self._select_unasserted_lines(graph, batch))
+            inserted.add_lines(graph, batch if graph in self._created_graphs else self._select_unasserted(graph, batch))
             deleted.remove_lines(graph, batch)
             self._yield_gil()
+
+    def replace_lines(self, graph: GraphName, lines: Collection[bytes]) -> None:
+        """Do what `clear_graph` and `insert_lines` would, by comparing a dump of the graph with the new lines."""
+        if not lines:
+            self.clear_graph(graph)
+            return
+        inserted, deleted = self._switch_to_lines()
+        self._prepare_insertion({graph})
+        inserted.remove_graph(graph)
+        deleted.remove_graph(graph)
+        inserted.add_lines(graph, lines)
+
+        def compare(stored_lines: list[bytes]) -> None:
+            _check_permissions([graph], self._rights.may_write, "delete from")
+            deleted.add_lines(graph, inserted.remove_lines(graph, stored_lines))
+
+        read_asserted_lines(self._store, graph, compare, self._yield_gil)
 
     def _prepare_insertion(self, graphs: set[GraphName]) -> None:
         if self._rights is not ALL_RIGHTS:
@@ -93,15 +106,11 @@ class PendingQuadChanges:
             if isinstance(graph, NamedNode):
                 self.create_graph(graph)
 
-    def _select_unasserted_lines(self, graph: GraphName, lines: list[bytes]) -> Iterable[bytes]:
+    def _select_unasserted(self, graph: GraphName, lines: list[bytes]) -> list[bytes]:
         """Return those of some lines that the store does not have in a graph, or has only inferred."""
-        if graph in self._graphs_read_as_lines:
-            return filterfalse(self._asserted_lines.get_lines(graph).__contains__, lines)
-        if graph in self._created_graphs:
-            return lines
         return [line for line, quad in zip(lines, parse_lines(graph, lines), strict=True) if quad not in self._store]
 
-    def switch_to_lines(self) -> tuple[QuadLines, QuadLines]:
+    def _switch_to_lines(self) -> tuple[QuadLines, QuadLines]:
         """Hold the changes as lines from now on, and return the inserted and the deleted ones."""
         if not isinstance(self._inserted_quads, QuadLines):
             self._inserted_quads = QuadLines(self._inserted_quads)
@@ -150,33 +159,15 @@ class PendingQuadChanges:
             self._inserted_quads.difference_update(staged_quads)
 
     def _clear_lines(self, graph: GraphName) -> None:
-        inserted, deleted = self.switch_to_lines()
-        self._read_stored_lines(graph)
-        for stored in (self._asserted_lines, self._inferred_lines):
-            if lines := stored.get_lines(graph):
-                _check_permissions([graph], self._rights.may_write, "delete from")
-                deleted.add_lines(graph, lines)
-        inserted.remove_lines(graph, list(inserted.get_lines(graph)))
+        inserted, deleted = self._switch_to_lines()
 
-    def _read_stored_lines(self, graph: GraphName) -> None:
-        """Add a graph's stored triples to `_asserted_lines` and `_inferred_lines`, unless they are there already."""
-        if graph in self._graphs_read_as_lines:
-            return
-        read_graph_lines(self._store, graph, partial(self._asserted_lines.add_lines, graph), self._yield_gil)
-        if (marker_graph := self._find_marker_graph(graph)) is not None:
-            read_graph_lines(self._store, marker_graph, partial(self._inferred_lines.add_lines, graph), self._yield_gil)
-            self._asserted_lines.remove_lines(graph, self._inferred_lines.get_lines(graph))
-        self._graphs_read_as_lines.add(graph)
+        def mark_deleted(stored_lines: list[bytes]) -> None:
+            _check_permissions([graph], self._rights.may_write, "delete from")
+            deleted.add_lines(graph, stored_lines)
 
-    def _find_marker_graph(self, graph: GraphName) -> NamedNode | None:
-        """Return the graph that repeats the inferred triples of a graph, if the store has one."""
-        if isinstance(graph, BlankNode):
-            return None
-        try:
-            marker_graph = DerivedKind.INFERRED.name_graph(graph)
-        except ValueError:  # a lenient parser has admitted the graph's name
-            return None
-        return marker_graph if self._store.contains_named_graph(marker_graph) else None
+        read_graph_lines(self._store, graph, mark_deleted, self._yield_gil)
+        inserted.remove_graph(graph)
+        self._graphs_cleared_as_lines.add(graph)
 
     def _log_deletion(self, quads: Iterable[Quad]) -> None:
         if self.effect is not None:
@@ -185,18 +176,21 @@ class PendingQuadChanges:
     def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)
         if len(self._deleted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-            self.switch_to_lines()
+            self._switch_to_lines()
 
-    def add_graph(self, source: GraphRef, target: GraphRef, *, is_asserted_only: bool) -> None:
-        """Stage the insertion into `target` of the triples that `source` has after the staged changes.
+    def copy_graph(self, source: GraphRef, target: GraphRef, *, replaces_target: bool, is_asserted_only: bool) -> None:
+        """Stage the insertion into another graph of the triples that `source` has after the staged changes.
 
         With `is_asserted_only`, the inferred triples of `source` are left out.
         """
         if self._read_small_graph(source) is None:
-            self.insert_lines(target, self._list_lines(source, is_asserted_only=is_asserted_only))
-        else:
-            quads = self.list_quads(source, is_asserted_only=is_asserted_only)
-            self.insert(Quad(quad.subject, quad.predicate, quad.object, target) for quad in quads)
+            lines = self._list_lines(source, is_asserted_only=is_asserted_only)
+            (self.replace_lines if replaces_target else self.insert_lines)(target, lines)
+            return
+        quads = self.list_quads(source, is_asserted_only=is_asserted_only)
+        if replaces_target:
+            self.clear_graph(target)
+        self.insert(Quad(quad.subject, quad.predicate, quad.object, target) for quad in quads)
 
     def list_quads(self, graph: GraphName, *, is_asserted_only: bool = False) -> list[Quad]:
         """Return the quads that a graph has after the staged changes, with or without the inferred ones."""
@@ -208,12 +202,11 @@ class PendingQuadChanges:
 
     def _list_lines(self, graph: GraphName, *, is_asserted_only: bool) -> list[bytes]:
         """Return the lines that a graph has after the staged changes, with or without the inferred ones."""
-        inserted, deleted = self.switch_to_lines()
-        self._read_stored_lines(graph)
-        deleted_lines = deleted.get_lines(graph)
-        lines = [line for line in self._asserted_lines.get_lines(graph) if line not in deleted_lines]
-        if not is_asserted_only:
-            lines += [line for line in self._inferred_lines.get_lines(graph) if line not in deleted_lines]
+        inserted, deleted = self._switch_to_lines()
+        is_deleted = deleted.get_lines(graph).__contains__
+        lines: list[bytes] = []
+        read = read_asserted_lines if is_asserted_only else read_graph_lines
+        read(self._store, graph, lambda batch: lines.extend(filterfalse(is_deleted, batch)), self._yield_gil)
         lines += inserted.get_lines(graph)
         return lines
 
@@ -265,7 +258,7 @@ class PendingQuadChanges:
 
         A graph that is created by its first quad is listed as implied, not as created.
         """
-        if self._graphs_read_as_lines:
+        if self._graphs_cleared_as_lines:
             self._spare_inferred_lines()
         implied = list_graphs(self._inserted_quads) if self._created_graphs else set()
         return QuadDelta(
@@ -282,9 +275,9 @@ class PendingQuadChanges:
 
         The reasoner deletes those that no longer follow.
         """
-        _, deleted = self.switch_to_lines()
-        for graph in self._graphs_read_as_lines - self._emptied_graphs:
-            deleted.remove_lines(graph, self._inferred_lines.get_lines(graph))
+        _, deleted = self._switch_to_lines()
+        for graph in self._graphs_cleared_as_lines - self._emptied_graphs:
+            deleted.remove_lines(graph, read_inferred_lines(self._store, graph, self._yield_gil))
 
 
 def _check_permissions(graphs: Iterable[GraphName], is_permitted: Callable[[str], bool], action: str) -> None:

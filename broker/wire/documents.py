@@ -124,8 +124,8 @@ def to_asserted_nquads(documents: list[RdfDocument], base: str, max_depth: int) 
 
 
 def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
-    """Serialize triples or quads 1,000 at a time, because copying the whole text at once would hold the GIL long."""
-    while data := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # all of one type
+    """Serialize triples or quads 250 at a time, because copying the whole text at once would hold the GIL long."""
+    while data := pyoxigraph.serialize(islice(statements, 250), format=format_):  # type: ignore[arg-type]  # all of one type
         yield data.decode()
 
 

@@ -72,7 +72,7 @@ def test_iteration_outlives_the_last_reference_to_the_set():
 
 def test_large_text_is_read_as_lines_and_checked(monkeypatch):
     monkeypatch.setattr(line_sets, "_MAX_BYTES_PARSED_AT_ONCE", 0)
-    monkeypatch.setattr(line_sets, "_BYTES_PER_BLOCK", 100)
+    monkeypatch.setattr(line_sets, "BYTES_PER_BLOCK", 100)
     some = {Quad(B, A, term, graph) for term in UNUSUAL_TERMS for graph in (DefaultGraph(), A, B)}
     quad_set = read_quad_set(serialize_quads(some))
     assert isinstance(quad_set, QuadLines)
