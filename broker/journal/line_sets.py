@@ -46,6 +46,24 @@ _PREDICATE_REGEX = re.compile(rb"(?:%b) (<[^>]*+>).*+\n?" % _RESOURCE_PATTERN)
 _T = TypeVar("_T")
 
 
+class DumpedLines(Collection[bytes]):
+    """The `count` distinct lines in some `blocks` of a dump. A graph that is only dropped is never split into lines."""
+
+    def __init__(self, blocks: list[bytes], count: int) -> None:
+        self.blocks = blocks
+        self._count = count
+
+    def __iter__(self) -> Iterator[bytes]:
+        for block in self.blocks:
+            yield from split_ntriples(block)
+
+    def __contains__(self, line: object) -> bool:
+        return any(line == own_line for own_line in self)
+
+    def __len__(self) -> int:
+        return self._count
+
+
 class QuadLines(LargeQuadSet):
     """A set of quads, held as the lines of each graph in the order in which they were added.
 
@@ -53,7 +71,7 @@ class QuadLines(LargeQuadSet):
     """
 
     def __init__(self, quads: Iterable[Quad] = ()) -> None:
-        self._lines_by_graph: dict[GraphName, dict[bytes, None]] = {}
+        self._lines_by_graph: dict[GraphName, dict[bytes, None] | DumpedLines] = {}
         self._count = 0
         self._groups: dict[NamedNode, _PredicateGroup] | None = None
         self.update(quads)
@@ -64,26 +82,40 @@ class QuadLines(LargeQuadSet):
 
     def add_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
         """Add lines to a graph. Oxigraph must have written them, and they must read back as the same triples."""
-        own_lines = self._lines_by_graph.setdefault(graph, {})
-        earlier_count = len(own_lines)
-        if isinstance(lines, dict):  # from `get_lines`; a copy needs no lookups, and takes 30 ms for a million lines
-            own_lines.update(lines)
+        earlier_count = len(self.get_lines(graph))
+        if isinstance(lines, DumpedLines) and not earlier_count:
+            self._lines_by_graph[graph] = lines
+        elif isinstance(lines, dict):  # from `get_lines`; a copy needs no lookups, and takes 30 ms for a million lines
+            self._index_lines(graph).update(lines)
         else:
+            own_lines = self._index_lines(graph)
             for batch in split_into_batches(lines):
                 own_lines.update(zip(batch, repeat(None)))
         self._record_change(graph, earlier_count)
 
     def remove_lines(self, graph: GraphName, lines: Iterable[bytes]) -> list[bytes]:
         """Remove lines from a graph, and return those that it did not have."""
-        own_lines = self._lines_by_graph.setdefault(graph, {})
+        own_lines = self._index_lines(graph)
         earlier_count = len(own_lines)
         missing_lines = [line for line in lines if own_lines.pop(line, True)]
         self._record_change(graph, earlier_count)
         return missing_lines
 
     def remove_graph(self, graph: GraphName) -> None:
-        """Remove all lines of a graph."""
-        self.remove_lines(graph, list(self.get_lines(graph)))
+        """Remove all lines of a graph. They are freed one by one, so that other threads can run meanwhile."""
+        lines = self._lines_by_graph.pop(graph, {})
+        self._count -= len(lines)
+        self._groups = None
+        while isinstance(lines, dict) and lines:
+            lines.popitem()
+
+    def _index_lines(self, graph: GraphName) -> dict[bytes, None]:
+        """Return the lines of a graph in the form in which they can be looked up and changed."""
+        lines = self._lines_by_graph.get(graph, ())
+        if isinstance(lines, dict):
+            return lines
+        index = self._lines_by_graph[graph] = dict.fromkeys(lines)
+        return index
 
     def _record_change(self, graph: GraphName, earlier_count: int) -> None:
         count = len(self._lines_by_graph[graph])
@@ -119,13 +151,9 @@ class QuadLines(LargeQuadSet):
             self.remove_lines(graph, lines)
 
     def clear(self) -> None:
-        """Remove all quads. They are freed one by one, so that other threads can run meanwhile."""
-        self._count = 0
-        self._groups = None
-        while self._lines_by_graph:
-            _, lines = self._lines_by_graph.popitem()
-            while lines:
-                lines.popitem()
+        """Remove all quads."""
+        for graph in list(self._lines_by_graph):
+            self.remove_graph(graph)
 
     def count_by_graph(self) -> Mapping[GraphName, int]:
         """Implement `LargeQuadSet`."""
@@ -161,8 +189,8 @@ class QuadLines(LargeQuadSet):
     def __contains__(self, quad: object) -> bool:
         if not isinstance(quad, Quad):
             return False
-        lines = self._lines_by_graph.get(quad.graph_name)
-        return lines is not None and format_line(quad) in lines
+        graph = quad.graph_name
+        return graph in self._lines_by_graph and format_line(quad) in self._index_lines(graph)
 
     def __iter__(self) -> Iterator[Quad]:
         if self._count > _MAX_CACHED_QUADS:
@@ -301,8 +329,10 @@ def _format_line_end(graph: GraphName) -> bytes:
 def _join_into_blocks(lines_by_graph: Mapping[GraphName, Collection[bytes]]) -> Iterator[bytes]:
     for graph, lines in lines_by_graph.items():
         line_end = _format_line_end(graph)
-        for batch in split_into_batches(lines):
-            yield line_end.join([*batch, b""])
+        if isinstance(lines, DumpedLines):
+            yield from (block.replace(LINE_END, line_end) for block in lines.blocks)
+        else:
+            yield from (line_end.join([*batch, b""]) for batch in split_into_batches(lines))
 
 
 def _parse_blocks(lines_by_graph: Mapping[GraphName, Collection[bytes]]) -> Iterator[Quad]:

@@ -14,7 +14,7 @@ from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
 
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, LINE_END, parse_lines, split_ntriples
+from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, LINE_END, DumpedLines, parse_lines, split_ntriples
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 
@@ -27,10 +27,41 @@ _PLAIN_LINE_REGEX = re.compile(_PLAIN_LINE_PATTERN)
 _PLAIN_BLOCK_REGEX = re.compile(rb"(?>%b \.\n)*+" % _PLAIN_LINE_PATTERN)
 
 
-def read_graph_lines(
+def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
+    """Return the lines of a graph, which include its inferred triples. Raises MalformedRequest."""
+    blocks: list[bytes] = []
+    line_count = _read_blocks(store, graph, blocks.append, pause)
+    return DumpedLines(blocks, line_count)
+
+
+def read_asserted_lines(
     store: pyoxigraph.Store, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
 ) -> None:
-    """Call `take_lines` and then `pause` for each batch of a graph's lines, which include the inferred triples.
+    """Call `take_lines` for each batch of a graph's lines, without the inferred triples. Raises MalformedRequest."""
+    inferred_lines = read_inferred_lines(store, graph, pause)
+
+    def take_block(block: bytes) -> None:
+        lines = split_ntriples(block)
+        take_lines([line for line in lines if line not in inferred_lines] if inferred_lines else lines)
+
+    _read_blocks(store, graph, take_block, pause)
+
+
+def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
+    """Return the lines of a graph's inferred triples, which its marker graph repeats. Raises MalformedRequest."""
+    if isinstance(graph, BlankNode):
+        return set()
+    try:
+        marker_graph = DerivedKind.INFERRED.name_graph(graph)
+    except ValueError:  # a lenient parser has admitted the graph's name
+        return set()
+    return set(dump_graph(store, marker_graph, pause)) if store.contains_named_graph(marker_graph) else set()
+
+
+def _read_blocks(
+    store: pyoxigraph.Store, graph: GraphName, take_block: Callable[[bytes], None], pause: Callable[[], None]
+) -> int:
+    """Call `take_block` and then `pause` for each block of a graph's N-Triples, and return the number of lines.
 
     A lenient parser can let in an IRI that contains `>`. Its line would read back as another triple or as several, or
     make the journal unreadable. So the lines are checked, as `serialize_quads` checks its output.
@@ -40,49 +71,20 @@ def read_graph_lines(
     """
     line_count = 0
 
-    def take_block(block: bytes) -> None:
+    def check_block(block: bytes) -> None:
         nonlocal line_count
-        lines = split_ntriples(block)
-        if block.count(b"\n") != len(lines):
-            raise MalformedRequest(DAMAGED_IRI_MESSAGE)
         if b"\\" in block or not _PLAIN_BLOCK_REGEX.fullmatch(block):
-            _check_lines_are_stored(store, graph, filterfalse(_is_plain_line, lines))
-        line_count += len(lines)
-        if lines:
-            take_lines(lines)
+            _check_lines_are_stored(store, graph, filterfalse(_is_plain_line, split_ntriples(block)))
+        line_count += block.count(b"\n")
+        take_block(block)
         pause()
 
-    file = _BlockWriter(take_block)
+    file = _BlockWriter(check_block)
     store.dump(file, RdfFormat.N_TRIPLES, from_graph=graph)  # type: ignore[arg-type]  # write() and flush() are enough
     file.finish()
     if line_count != _count_triples(store, graph):
         raise MalformedRequest(DAMAGED_IRI_MESSAGE)
-
-
-def read_asserted_lines(
-    store: pyoxigraph.Store, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
-) -> None:
-    """Do what `read_graph_lines` does, but leave out the inferred triples."""
-    inferred_lines = read_inferred_lines(store, graph, pause)
-
-    def take_asserted_lines(lines: list[bytes]) -> None:
-        take_lines([line for line in lines if line not in inferred_lines])
-
-    read_graph_lines(store, graph, take_asserted_lines if inferred_lines else take_lines, pause)
-
-
-def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
-    """Return the lines of a graph's inferred triples, which its marker graph repeats. Raises MalformedRequest."""
-    lines: set[bytes] = set()
-    if isinstance(graph, BlankNode):
-        return lines
-    try:
-        marker_graph = DerivedKind.INFERRED.name_graph(graph)
-    except ValueError:  # a lenient parser has admitted the graph's name
-        return lines
-    if store.contains_named_graph(marker_graph):
-        read_graph_lines(store, marker_graph, lines.update, pause)
-    return lines
+    return line_count
 
 
 def _is_plain_line(line: bytes) -> bool:
@@ -132,4 +134,5 @@ class _BlockWriter:
 
     def finish(self) -> None:
         """Pass on the last block."""
-        self._take_block(b"".join(self._parts))
+        if self._size:
+            self._take_block(b"".join(self._parts))

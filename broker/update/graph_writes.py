@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
-from triplewire.broker.journal.line_sets import QuadLines
+from triplewire.broker.journal.line_sets import QuadLines, read_quad_set
+from triplewire.broker.journal.quad_lines import serialize_quads
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadDelta
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import graph_name_for_rights
@@ -20,6 +22,8 @@ from .blank_nodes import keep_unchanged_blank_nodes
 from .operations import ClearOperation, GraphWildcard
 from .staged import PendingQuadChanges
 from .templates import parse_trig
+
+_MAX_COPIED_SHARE = 0.25
 
 
 def compute_graph_write_delta(
@@ -39,7 +43,12 @@ def compute_graph_write_delta(
         _collect_dataset_write_changes(staged, write)
     else:
         _collect_graph_write_changes(staged, write, base_iri)
-    return keep_unchanged_blank_nodes(store, staged.build_delta(), write.rights, pause, is_put=True)
+    delta = keep_unchanged_blank_nodes(store, staged.build_delta(), write.rights, pause, is_put=True)
+    is_small_part = len(delta.inserted) < len(write.prepared_quads or ()) * _MAX_COPIED_SHARE
+    if is_small_part and isinstance(delta.inserted, QuadLines):
+        # These lines lie scattered among those of the document, and would keep Python from releasing its memory.
+        return replace(delta, inserted=read_quad_set(serialize_quads(delta.inserted)))
+    return delta
 
 
 def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWrite, base_iri: str) -> None:

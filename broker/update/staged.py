@@ -7,7 +7,7 @@ become sets of lines (`broker/journal/line_sets.py`). Whole graphs are then read
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import filterfalse, islice
+from itertools import islice
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
@@ -21,7 +21,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
 from .effects import Effect
-from .graph_lines import read_asserted_lines, read_graph_lines, read_inferred_lines
+from .graph_lines import dump_graph, read_asserted_lines, read_inferred_lines
 from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
@@ -160,12 +160,10 @@ class PendingQuadChanges:
 
     def _clear_lines(self, graph: GraphName) -> None:
         inserted, deleted = self._switch_to_lines()
-
-        def mark_deleted(stored_lines: list[bytes]) -> None:
+        if stored_lines := dump_graph(self._store, graph, self._yield_gil):
             _check_permissions([graph], self._rights.may_write, "delete from")
+            deleted.remove_graph(graph)
             deleted.add_lines(graph, stored_lines)
-
-        read_graph_lines(self._store, graph, mark_deleted, self._yield_gil)
         inserted.remove_graph(graph)
         self._graphs_cleared_as_lines.add(graph)
 
@@ -203,10 +201,10 @@ class PendingQuadChanges:
     def _list_lines(self, graph: GraphName, *, is_asserted_only: bool) -> list[bytes]:
         """Return the lines that a graph has after the staged changes, with or without the inferred ones."""
         inserted, deleted = self._switch_to_lines()
-        is_deleted = deleted.get_lines(graph).__contains__
-        lines: list[bytes] = []
-        read = read_asserted_lines if is_asserted_only else read_graph_lines
-        read(self._store, graph, lambda batch: lines.extend(filterfalse(is_deleted, batch)), self._yield_gil)
+        excluded_lines = set(deleted.get_lines(graph))
+        if is_asserted_only:
+            excluded_lines |= read_inferred_lines(self._store, graph, self._yield_gil)
+        lines = [line for line in dump_graph(self._store, graph, self._yield_gil) if line not in excluded_lines]
         lines += inserted.get_lines(graph)
         return lines
 
@@ -277,7 +275,8 @@ class PendingQuadChanges:
         """
         _, deleted = self._switch_to_lines()
         for graph in self._graphs_cleared_as_lines - self._emptied_graphs:
-            deleted.remove_lines(graph, read_inferred_lines(self._store, graph, self._yield_gil))
+            if inferred_lines := read_inferred_lines(self._store, graph, self._yield_gil):
+                deleted.remove_lines(graph, inferred_lines)
 
 
 def _check_permissions(graphs: Iterable[GraphName], is_permitted: Callable[[str], bool], action: str) -> None:

@@ -9,15 +9,13 @@ from support.large_writes import VALUES
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.line_sets import parse_lines
-from triplewire.broker.update.graph_lines import read_graph_lines
+from triplewire.broker.update.graph_lines import dump_graph
 
 S, G = NamedNode("urn:s"), NamedNode("urn:g")
 
 
 def read_lines(store, graph):
-    lines = []
-    read_graph_lines(store, graph, lines.extend, lambda: None)
-    return lines
+    return list(dump_graph(store, graph, lambda: None))
 
 
 @pytest.mark.parametrize("graph", [DefaultGraph(), G, BlankNode("g")])
