@@ -22,11 +22,15 @@ from support.benchmarks import BenchmarkTable
 from support.requirements import LDBC_DATA
 
 TRIPLES = int(os.environ.get("TRIPLEWIRE_BENCH_TRIPLES", "2000000"))
-LIMITS = ["--set=limits.body_bytes=1000000000", f"--set=limits.update_s={TIMEOUT_S}"]
+LIMITS = [
+    "--set=limits.body_bytes=1000000000",
+    f"--set=scheduler.timeout_s={TIMEOUT_S}",
+    f"--set=limits.update_s={TIMEOUT_S}",
+]
 SETUPS = {
     "memory": (TRIPLES, []),
     "disk": (TRIPLES // 10, ["--set=store.engine=disk"]),
-    "rdfs-plus": (TRIPLES // 10, ['--set=inference.rules=["rdfs-plus"]', '--set=inference.graphs=["*"]']),
+    "rdfs-plus": (TRIPLES // 10, ["--set=inference.rules=rdfs-plus", "--set=inference.graphs=*"]),
 }
 SCHEMA = b"".join(
     b"<http://www.ldbc.eu/ldbc_socialnet/1.0/vocabulary/%b> <http://www.w3.org/2000/01/rdf-schema#%b> <urn:%b> .\n"
