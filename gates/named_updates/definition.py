@@ -21,7 +21,7 @@ from triplewire.jsap.terms import format_term
 from .loading import load_update
 from .refusals import RefusalTemplate
 from .text_checks import check_text
-from .value_uses import find_compared_values
+from .value_uses import find_compared_values, find_matched_values
 from .values import Cardinality, ValueType, parse_values, split_type_name
 
 
@@ -80,6 +80,18 @@ class NamedUpdate:
             "finds no conflict; use the type xsd:dateTimeStamp, which requires a zone"
             for variable, value_type in self._types.items()
             if value_type.may_compare_times_without_zone
+        ]
+        self.warnings += self._describe_matched_times(path)
+
+    def _describe_matched_times(self, path: str) -> list[str]:
+        """Return a warning for each time that a refusal looks up with a triple pattern."""
+        clauses = [where for refusal in self._refusals for where in refusal.usage.where_clauses]
+        matched = {variable for where in clauses for variable in find_matched_values(where)}
+        return [
+            f"{path}.refuse has ?{variable} in a triple pattern, which does not match the same time in another zone; "
+            f"compare it instead, as with FILTER(?stored = ?{variable})"
+            for variable, value_type in self._types.items()
+            if variable in matched and value_type.is_instant
         ]
 
     @property

@@ -69,6 +69,12 @@ def find_compared_values(where: tree.GroupGraphPattern) -> set[str]:
     return names | {name for variable, name in _list_values_bindings(where) if variable in variables}
 
 
+def find_matched_values(where: tree.GroupGraphPattern) -> set[str]:
+    """Return the names of the values that are the object of a triple pattern, and so match only an equal term."""
+    blocks = (node for node in tree.walk(where) if isinstance(node, tree.TriplesBlock))
+    return {name for block in blocks for _, _, term in block.triple_patterns if (name := _read_marker(term))}
+
+
 def _trace_operands(
     expressions: Iterable[tree.Expression], assignments: Iterable[_Assignment]
 ) -> tuple[set[str], set[str]]:

@@ -82,6 +82,11 @@ class ValueType:
         """Whether a time without a zone fits the type, and would reach a comparison."""
         return self._is_compared and self._datatype == XSD + "dateTime"
 
+    @property
+    def is_instant(self) -> bool:
+        """Whether a value is a point in time, which has a different spelling in each zone."""
+        return self._datatype in {XSD + "dateTime", XSD + "dateTimeStamp"}
+
     def narrow(self, value: object) -> object:
         """Convert a JSON value so that the binder either turns it into terms of this type or refuses it.
 

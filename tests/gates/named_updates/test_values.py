@@ -161,6 +161,19 @@ def test_value_that_is_only_stored_can_be_any_of_its_type(define):
     assert registry.by_name["u"].warnings == []
 
 
+@pytest.mark.parametrize(
+    ("type_name", "pattern", "warning_count"),
+    [
+        ("xsd:dateTimeStamp", "?other <urn:slot> ?v", 1),
+        ("xsd:dateTimeStamp", "?other <urn:slot> ?taken FILTER(?taken = ?v)", 0),
+        ("iri", "?other <urn:slot> ?v", 0),
+    ],
+)
+def test_time_in_a_triple_pattern_of_a_refusal_gets_a_warning(define, type_name, pattern, warning_count):
+    registry = define("INSERT DATA { [] <urn:slot> ?v }", {"v": type_name}, {"taken": pattern})
+    assert len(registry.by_name["u"].warnings) == warning_count
+
+
 def test_compared_time_that_may_lack_a_zone_gets_a_warning(define):
     (warning,) = define(COMPARE, {"v": "xsd:dateTime", "w": "xsd:dateTimeStamp"}).by_name["u"].warnings
     assert "?v" in warning
