@@ -157,7 +157,7 @@ def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
     """
     if rights.readable_graphs is None:
         return rights
-    readable = set(rights.readable_graphs & {OWN_GRAPH})  # extend the rights again when that graph has its IRI
+    readable = set(rights.readable_graphs & {OWN_GRAPH})  # the rights are extended again once its IRI is known
     for name in rights.readable_graphs - {OWN_GRAPH}:
         graph = DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
         if graph == INFERRED_GRAPH or not is_derived_graph(graph):

@@ -69,7 +69,7 @@ class OwnerFile:
                 self.read(directory)
             except ConfigError:  # It is damaged, or a file of the user with the same name.
                 set_aside(path)
-            else:  # A killed broker has left it. Its space may be all that the disk has.
+            else:  # A killed broker has left the file. On a full disk, the new file needs its space.
                 path.unlink()
         content = {name: value for name, value in asdict(self).items() if value or name == "key"}
         write_atomically(path, json.dumps(content).encode(), private=True, sync=False)

@@ -20,9 +20,9 @@ StreamSet: TypeAlias = frozenset[str] | None
 # Names of the updates in the settings. None means all of them.
 UpdateSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
-# Stands for the caller's own graph until the caller is known (`Rights.resolve_own_graph`). It is no valid IRI.
+# Stands for the caller's own graph until the caller is known (`Rights.resolve_own_graph`). It is not a valid IRI.
 OWN_GRAPH = "self"
-CALLER_NAMESPACE = "urn:triplewire:user:"  # of the callers' IRIs, which also name their own graphs
+CALLER_NAMESPACE = "urn:triplewire:user:"  # the prefix of the callers' IRIs, which also name their own graphs
 NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 # Keeps a host application's users apart from OAuth clients, which cannot register a name with this character.

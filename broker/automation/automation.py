@@ -389,7 +389,7 @@ class Automation:
             report["validation"] = constraints.health()
             problems["validation"] = constraints.describe_problem()
         for kind in (self._stale_kinds or [])[:1]:
-            component = _DERIVING_COMPONENTS[kind]  # the other kinds wait for this one
+            component = _DERIVING_COMPONENTS[kind]  # the other stale kinds are recomputed after this one
             problems[component] = join_problems((self._recompute_retry.error, problems[component]))
         return Status(report, problems)
 

@@ -13,7 +13,10 @@ from .sections import Config
 
 
 class _Inapplicable(NamedTuple):
-    """Settings that are an error, and settings that only get a warning because a release has accepted them."""
+    """The settings that have no effect on one kind of connector.
+
+    The `refused` ones are an error. The `ignored` ones only get a warning, because an earlier release accepted them.
+    """
 
     refused: tuple[str, ...]
     ignored: tuple[str, ...] = ()

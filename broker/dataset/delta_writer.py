@@ -100,7 +100,7 @@ def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> Non
 
 
 def _iter_batches(quads: AbstractSet[Quad]) -> Iterator[list[Quad]]:
-    """Yield quads in batches, between which other threads can run. Those of a document keep its order."""
+    """Yield quads in batches, so that other threads can run in between. A document's quads keep their order."""
     if isinstance(quads, LargeQuadSet):
         return (list(parse_quads(block)) for block in quads.iter_nquads())
     return split_into_batches(quads)

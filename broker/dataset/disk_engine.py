@@ -174,7 +174,10 @@ class DiskStoreManager:
         raise StoreError(self._reopen_error_message)
 
     def read_durable_sequence_number(self) -> int:
-        """Return the last record that the store's files certainly have. Reopening them needs all later ones."""
+        """Return the sequence number of the last record that the store's files certainly contain.
+
+        Reopening the store replays all later records, so the journal must keep them.
+        """
         position = store_files.read_journal_position(self._directory)
         return self._sequence_number_before_failure if position is None else position.sequence
 
@@ -218,7 +221,7 @@ class DiskStoreManager:
         try:
             self._store_holder.require_store().flush()
             store_files.write_journal_position(self._directory, sequence)
-        except (OSError, RuntimeError) as error:  # the second if the store is open read-only
+        except (OSError, RuntimeError) as error:  # a read-only store raises RuntimeError
             self.needs_reopening = True
             raise store_files.make_store_error("flushing the store failed", error) from error
         self._last_flushed_sequence_number = sequence
@@ -232,7 +235,7 @@ class DiskStoreManager:
         """
         try:
             self._store_holder.require_store().optimize()
-        except (OSError, RuntimeError) as error:  # the second if the store is open read-only
+        except (OSError, RuntimeError) as error:  # a read-only store raises RuntimeError
             self.needs_reopening = True
             raise store_files.make_store_error("compacting the store failed", error) from error
 

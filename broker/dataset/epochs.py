@@ -45,7 +45,7 @@ class JournalEpochHistory:
         return history
 
     def save(self, directory: Path) -> None:
-        """Store the history durably, unless that has been done.
+        """Persist the history, unless it is already saved.
 
         Raises:
             StoreError: The file can't be written.

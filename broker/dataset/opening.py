@@ -58,7 +58,7 @@ def open_dataset(
 ) -> Dataset:
     """Open the dataset that the settings describe, with every update that was acknowledged before.
 
-    With `allows_full_disk`, a dataset that cannot be written for lack of space is opened all the same.
+    With `allows_full_disk`, the dataset is opened even if it cannot be written for lack of space.
 
     Raises:
         StoreError: Another process is using the directory, or its files can't be read or written.

@@ -46,7 +46,7 @@ class PersistentStorage:
 
     `flush_interval_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
     `continued_epoch_id` is the previous epoch, if the dataset is certainly a state that it had in that epoch.
-    `min_free_bytes` is the setting below which the disk counts as nearly full.
+    `min_free_bytes` is the free space below which the disk counts as nearly full.
     """
 
     directory: Path
@@ -235,10 +235,10 @@ class DurableWriter:
     def prune_if_short_of_space(self) -> None:
         """Delete the files that the settings do not keep, if writes fail or the disk is nearly full.
 
-        Otherwise only a new snapshot leads to that, and a snapshot needs both updates and space.
+        Normally, files are pruned only after a new snapshot, and a snapshot needs both updates and space.
 
         Raises:
-            JournalDamaged, OSError: A snapshot that is to stay is damaged, or a file cannot be deleted.
+            JournalDamaged, OSError: The newest snapshot is damaged, or a file cannot be deleted.
         """
         storage = self.storage
         if not (self.has_write_failure or is_nearly_full(storage.directory, storage.min_free_bytes)):
@@ -293,7 +293,7 @@ class DurableWriter:
     def close(self) -> None:
         """Make all writes durable, and close the store's files and the journal."""
         try:
-            # The journal has all that a failed store lacks.
+            # A failed store needs no flush, because the journal has every record that it lacks.
             has_store_failed = self.disk_store_manager is not None and self.disk_store_manager.needs_reopening
             if self._store_holder.store is not None and not has_store_failed:
                 self.flush_store()

@@ -1,8 +1,8 @@
-"""Opening the on-disk store at a start for which the disk has no space.
+"""Opening the on-disk store when the broker starts on a full disk.
 
-RocksDB can open its files read-only without writing. But the journal cannot be replayed into them then, so they are
-served only if they prove to have its records already. That is the usual case, because the store gets each record right
-after the journal, and a write that fails for lack of space seldom leaves a trace.
+RocksDB can open its files read-only without writing. But the journal cannot be replayed into a read-only store, so the
+broker serves the store only after checking that it already has the journal's records. That is the usual case, because
+the store gets each record right after the journal, and a write that fails for lack of space seldom leaves a trace.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _REBUILD_SPACE_FACTOR = 2
 
 
 def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
-    """Open a store read-only if a failed write has put it in doubt, and the disk may be too full for a rebuild.
+    """Open a store read-only if it needs a rebuild after a failed write, but the disk may be too full for that.
 
     Return None in any other case, and if the store differs from the journal's dataset.
     """
@@ -39,7 +39,7 @@ def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
 
 
 def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str) -> pyoxigraph.Store:
-    """Open a store read-only that could not be opened for writing.
+    """Open a store read-only after the attempt to open it for writing has failed.
 
     Raises:
         StoreError: The store lacks a record of the journal. The description is `write_error`.

@@ -86,7 +86,10 @@ class HistoryRecorder:
         return HistoryFile(self.locate_file(name), self._store.dataset.deletion_clock.read_latest_s)
 
     def postpone(self, names: Iterable[str]) -> None:
-        """Make the journal keep the records that some histories lack, whose files cannot be opened. This blocks."""
+        """Make the journal keep the records that the histories `names` still need, until their files can be opened.
+
+        This method blocks.
+        """
         sequences = (read_last_sequence(path) for path in map(self.locate_file, names) if path.exists())
         self.postponed_sequence = min(sequences, default=sys.maxsize)
         self._retain_needed_records()

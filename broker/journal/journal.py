@@ -303,7 +303,7 @@ class Journal:
     def apply_retention(self, now: float, last_deletable: int = MAX_SEQUENCE_NUMBER) -> int:
         """Delete the journal files beyond the age or size limit that no snapshot needs, and return how many.
 
-        The records after `last_deletable` stay in any case.
+        The records after `last_deletable` are always kept.
         """
         covered = min(last_deletable, self._last_deletable_sequence_number())
         return self._segment_files.apply_retention(covered, int(now * 1000))

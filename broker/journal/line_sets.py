@@ -47,7 +47,10 @@ _T = TypeVar("_T")
 
 
 class DumpedLines(Collection[bytes]):
-    """The `count` distinct lines in some `blocks` of a dump. A graph that is only dropped is never split into lines."""
+    """The `count` distinct lines in some `blocks` of a dump.
+
+    The blocks are split on demand, so a graph that is only dropped is never split into lines.
+    """
 
     def __init__(self, blocks: list[bytes], count: int) -> None:
         self.blocks = blocks
@@ -161,7 +164,8 @@ class QuadLines(LargeQuadSet):
 
     def iter_nquads(self) -> Iterator[bytes]:
         """Implement `LargeQuadSet`."""
-        # This is a generator, so that the set lives, and keeps its lines, for as long as an iteration does.
+        # This is a generator, so an iteration holds a reference to the set. Otherwise `__del__` could free the lines
+        # during the iteration.
         yield from _join_into_blocks(self._lines_by_graph)
 
     def group_by_predicate(self) -> Mapping[NamedNode, Collection[Quad]]:
@@ -216,7 +220,8 @@ class _PredicateGroup(Collection[Quad]):
         self._quads: list[Quad] = []
 
     def __iter__(self) -> Iterator[Quad]:
-        # This is a generator, so that the group lives, and keeps its lists, for as long as an iteration does.
+        # This is a generator, so an iteration holds a reference to the group. Otherwise `__del__` could empty the lists
+        # during the iteration.
         if self._is_cached and not self._quads:
             self._quads = list(_parse_blocks(self._lines_by_graph))
         yield from self._quads or _parse_blocks(self._lines_by_graph)
@@ -251,7 +256,7 @@ def parse_lines(graph: GraphName, lines: Collection[bytes]) -> Iterator[Quad]:
 
 
 def split_nquads(text: bytes) -> list[tuple[bytes, bytes]]:
-    """Return the line and the graph of each quad that Oxigraph has written. The default graph is empty.
+    """Return the line and the graph of each quad that Oxigraph has written. The default graph is `b""`.
 
     Raises:
         SyntaxError: The text has another form.
@@ -271,7 +276,11 @@ def split_nquads_by_graph(text: bytes) -> dict[GraphName, list[bytes]]:
 
 
 def read_quad_set(text: bytes) -> AbstractSet[Quad]:
-    """Return the quads of N-Quads that Oxigraph has written, as lines if they are many. Raises SyntaxError."""
+    """Return the quads of an N-Quads text that Oxigraph has written. A large text becomes a `QuadLines`.
+
+    Raises:
+        SyntaxError: The text is invalid.
+    """
     if len(text) <= _MAX_BYTES_PARSED_AT_ONCE:
         return frozenset(parse_quads(text))
     quads = QuadLines()
@@ -285,7 +294,7 @@ def read_quad_set(text: bytes) -> AbstractSet[Quad]:
 
 
 def parse_if_small(quads: AbstractSet[Quad]) -> AbstractSet[Quad]:
-    """Return a few quads as a built-in set, which is faster for them, and many quads unchanged."""
+    """Convert a small `QuadLines` to a built-in set, which is faster at that size. Return other sets unchanged."""
     if isinstance(quads, QuadLines) and len(quads) <= _MAX_QUADS_PARSED_AT_ONCE:
         return {quad for block in quads.iter_nquads() for quad in parse_quads(block)}
     return quads

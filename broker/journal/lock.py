@@ -80,7 +80,7 @@ class DirectoryLock:
             # A file with other content is the user's. It serves as a lock all the same.
             if not os.pread(descriptor, 4096, 0).strip(b"\0\n").strip(b"0123456789"):
                 os.ftruncate(descriptor, 0)
-                with contextlib.suppress(OSError):  # The lock holds without the ID, for which the disk may be too full.
+                with contextlib.suppress(OSError):  # The disk may be full, and the lock works without the process ID.
                     os.pwrite(descriptor, f"{self._owner_pid}\n".encode(), 0)
         except OSError as error:
             raise StoreError(f"{self._directory} is not writable: {error.strerror}") from error

@@ -82,7 +82,7 @@ def parse_quads(text: bytes) -> Iterator[Quad]:
 
 def normalize_nquads(text: bytes) -> bytes:
     """Return N-Quads as the installed version of Oxigraph stores and writes them, in any order."""
-    # A parser keeps the spelling of a number. Only a store gives it the one that later records will have.
+    # A parser keeps the spelling of a number. Only a store converts it to the spelling that later records will have.
     scratch = pyoxigraph.Store()
     scratch.extend(parse_quads(text))
     return scratch.dump(format=RdfFormat.N_QUADS) or b""

@@ -192,7 +192,7 @@ def take_snapshot(
 def prune(journal: Journal, config: JournalConfig, now: float, last_deletable: int) -> None:
     """Delete the snapshots and segments that the settings do not keep, without writing anything.
 
-    The records after `last_deletable` stay in any case. This must not run beside `take_snapshot`.
+    The records after `last_deletable` are always kept. This function must not run concurrently with `take_snapshot`.
 
     Raises:
         JournalDamaged: The newest snapshot is damaged, so that the older ones are needed. Nothing was deleted.

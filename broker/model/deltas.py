@@ -77,7 +77,7 @@ class QuadDelta:
 
     @property
     def is_large(self) -> bool:
-        """Whether the quads are so many that they should only be read in parts. Their sets may hold text."""
+        """Whether the delta is so large that callers should read only the quads they need. Its sets may hold text."""
         return len(self.inserted) + len(self.deleted) > _MAX_SMALL_DELTA_QUADS
 
     def list_changed_graphs(self) -> set[GraphName]:
@@ -85,7 +85,7 @@ class QuadDelta:
         return list_graphs(self.inserted) | list_graphs(self.deleted)
 
     def group_by_predicate(self) -> Mapping[NamedNode, ChangedQuads]:
-        """Return the changed quads of each predicate. They are grouped once for all callers, and can be read again."""
+        """Return the changed quads of each predicate. All callers share the groups, and may read them repeatedly."""
         if self._groups is None:
             inserted = group_by_predicate(self.inserted)
             deleted = group_by_predicate(self.deleted)
@@ -96,9 +96,9 @@ class QuadDelta:
         return self._groups
 
     def narrow(self, is_wanted: Callable[[NamedNode], bool]) -> QuadDelta | ChangedQuads:
-        """Return at least the quads whose predicate `is_wanted`, to be read once.
+        """Return the quads whose predicate `is_wanted`, and possibly others. The caller may iterate over them once.
 
-        A small delta returns itself. Of a large one, the caller then parses only the part that concerns it.
+        A small delta returns itself. A large delta returns only the wanted quads, so that the rest is not parsed.
         """
         if not self.is_large:
             return self

@@ -1,4 +1,4 @@
-"""Questions about a set of quads that the sets of large deltas can answer without parsing their quads."""
+"""Functions that list, count and group the quads of any set, without parsing the set of a large delta."""
 
 from __future__ import annotations
 

@@ -43,7 +43,8 @@ class Update:
 
     An `is_trusted` update has its text from the settings. It may read and change every graph, but its sender learns
     only about those that `rights` allow reading (`gates/named_updates/`). A client that runs such an update has no
-    text, but a `call`. The store evaluates the `refusals` just before the update, unless that is already applied.
+    text, but a `call`. The store evaluates the `refusals` just before the update, except for the retry of an update
+    that it has already applied.
 
     `is_internal` is as in `GraphStoreWrite`. The journal records the `author` (`broker/journal/authors.py`).
 
@@ -134,8 +135,8 @@ class GraphStoreWrite:
     `idempotency_key`, `sender_client_id`, `request_digest`, `is_bulk` and `author` are as in `Update`. An `is_internal`
     write stores events that a stream has accepted, so a broker that is stopping still applies it.
 
-    `prepared_quads` has a large document once more, as the embedded store would hold it, with new blank nodes. That
-    store then does not parse `triples` (`broker/update/document_lines.py`).
+    `prepared_quads` is a second copy of a large document, in the form that the embedded store would hold, and with new
+    blank nodes. If it is given, the embedded store does not parse `triples` (`broker/update/document_lines.py`).
     """
 
     operation: GraphStoreOperation

@@ -1,4 +1,4 @@
-"""Open and close aiokafka's clients, and work around their faults. Only this module uses private attributes."""
+"""Open and close aiokafka's clients, and work around their bugs. Only this module uses private attributes."""
 
 from __future__ import annotations
 

@@ -8,7 +8,10 @@ from email.utils import parsedate_to_datetime
 
 
 def parse_retry_after(headers: Mapping[str, str], default_s: float = 0.0) -> float:
-    """Return the seconds that a response asks for, or `default_s` unless it has a number or a date in the future."""
+    """Return the number of seconds for which a response asks the client to wait.
+
+    Return `default_s` if the header is missing, or is neither a number nor a date in the future.
+    """
     header = headers.get("retry-after", "")
     if header.isdecimal() and header.isascii():
         return float(header[:9])

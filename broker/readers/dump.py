@@ -2,8 +2,8 @@
 
 Theory of operation. The general path evaluates a SELECT, and the gate converts its rows to N-Quads. `Store.dump` takes
 a fraction of that time, but writes either the whole store as quads or one graph as triples. So for a list of graphs,
-each is dumped in turn, and its name is inserted before the dot of each line. A line feed occurs only at a line's end,
-because literals escape it.
+each is dumped in turn, and its name is inserted before the dot of each line. A line feed occurs only at the end of a
+line, because literals escape it.
 
 Each call of `Store.dump` takes its own snapshot. The dumps of several graphs therefore show one state only if the store
 does not change meanwhile, as in a reader process.

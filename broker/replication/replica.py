@@ -243,7 +243,10 @@ class KafkaReplica:
         self.election.resign()
 
     def _describe_resignation(self) -> str:
-        """Say why this broker has resigned, unless it has seen a commit since. Each takeover commits a mark."""
+        """Describe why this broker has resigned, or return "" if it has not, or if it has seen a commit since.
+
+        Each takeover commits a mark, so the description ends as soon as any broker becomes the writer.
+        """
         if self._resignation is None:
             return ""
         reason, then = self._resignation

@@ -1,4 +1,4 @@
-"""The decision that an elected broker has failed to write for long enough, and should let another broker try.
+"""The watchdog that makes an elected broker resign if it keeps failing to write, so that another broker can try.
 
 The election only notices a broker that no longer reaches the coordinator of its group. A broker that has lost another
 Kafka node, or lacks an ACL, would stay elected. It cannot tell whether the other brokers fare better, so it resigns and

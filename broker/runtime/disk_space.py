@@ -9,7 +9,7 @@ import sqlite3
 from pathlib import Path
 
 _ERRNOS = (errno.ENOSPC, errno.EDQUOT)
-# SQLite reports the second code if it cannot extend the index of a write-ahead log.
+# SQLite reports SQLITE_IOERR_SHMSIZE if it cannot extend the index of a write-ahead log.
 _SQLITE_CODES = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE)
 _MIN_FREE_SHARE = 0.1
 
@@ -19,7 +19,7 @@ def is_out_of_space(error: BaseException | None) -> bool:
     while error is not None:
         if getattr(error, "sqlite_errorcode", None) in _SQLITE_CODES:
             return True
-        # Oxigraph's errors have the system's text, but no number.
+        # Oxigraph's errors have the operating system's message, but no errno.
         if isinstance(error, OSError) and any(os.strerror(number) in str(error) for number in _ERRNOS):
             return True
         error = error.__cause__

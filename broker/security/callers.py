@@ -63,7 +63,10 @@ class CallerIris:
             return None
 
     def is_identity_provider(self, issuer: str) -> bool:
-        """Return whether only the claim `sub` tells apart the users of an issuer. A broker's clients have names."""
+        """Return whether an issuer is an identity provider, whose users only the claim `sub` tells apart.
+
+        Another broker does not count as one, because each of its clients has its own name.
+        """
         return bool(issuer) and issuer == self._provider and not self._is_provider_a_broker
 
     def _build_iri(self, client_id: str, issuer: str, subject: str, is_invited: bool) -> str:

@@ -1,4 +1,4 @@
-"""The problem `disk`, which warns of a full disk in time, and says what takes the space."""
+"""The problem `disk` in `/health`, which warns before a disk is full, and says what takes the space."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_LISTED_SIZES = 5
 
 
 class DiskMonitor:
-    """The periodic check of each disk on which the settings in force, from `get_config`, store data."""
+    """The periodic check of each disk on which the broker stores data. `get_config` returns the current settings."""
 
     def __init__(self, get_config: Callable[[], Config]) -> None:
         self._get_config = get_config

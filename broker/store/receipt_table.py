@@ -8,8 +8,8 @@ There are two kinds of keys:
   expire. The most recent senders keep enough receipts for the retry of a whole bundle.
 
 The users of an identity provider are separate senders (`broker/key_owners.py`), but version 0.6 names only their
-client. A receipt that it has stored, and a request that it has forwarded, can therefore be from any user of that
-client. Either counts as the same request if the key and the fingerprint agree, so that no retry is applied twice.
+client. A receipt that such a broker has stored, and a request that it has forwarded, can therefore be from any user of
+that client. Either counts as the same request if the key and the fingerprint agree, so that no retry is applied twice.
 """
 
 from __future__ import annotations
@@ -154,12 +154,12 @@ class IdempotencyReceiptTable:
         receipt = self._find_retry([client_id], key, fingerprint) or self._find_of_sender(sender, key, fingerprint)
         if receipt is None:
             with suppress(IdempotencyKeyReused):  # another user's request
-                # This refuses a number that is too low for its receipt to be left.
+                # This lookup refuses a numbered key that is so low that its receipt is no longer kept.
                 return self._find_of_sender(client_id, key, fingerprint)
         return receipt
 
     def _find_retry(self, senders: Iterable[str], key: str, fingerprint: str) -> IdempotencyReceipt | None:
-        """Return the receipt of the same request from any of `senders`, whose other requests do not matter."""
+        """Return the receipt of the same request from any of `senders`. Ignore conflicts with their other requests."""
         for sender in senders:
             with suppress(IdempotencyKeyReused, IdempotencyKeyOutOfOrder):
                 if receipt := self._find_of_sender(sender, key, fingerprint):

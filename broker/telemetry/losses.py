@@ -1,7 +1,8 @@
 """The report of data that an input, a stream or a history has lost, for the log, `/health` and the alerts.
 
-Nothing can repair a loss, so no success ends its problem. The problem lasts for a fixed time, which is long enough for
-an alert rule that waits. Each loss is also counted in a metric, because its component may have had a problem already.
+A loss cannot be repaired, so a later success does not end the problem. Instead, the problem lasts for a fixed time,
+which is long enough for an alert rule that waits before it fires. Each loss is also counted in a metric, because its
+component may have had a problem already.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class LossReport:
         return True
 
     def resume(self, description: str) -> None:
-        """Report a loss from now on without counting it, as one from before a restart."""
+        """Start reporting a loss without counting it, for example a loss from before a restart."""
         self._description = description
         self._ends_at = self._clock() + REPORT_DURATION_S
 

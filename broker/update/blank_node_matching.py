@@ -4,7 +4,7 @@ Theory of operation. Any one-to-one renaming of new blank nodes leaves the same 
 delta larger. That allows a heuristic in place of a test for isomorphism, which can take exponential time.
 
 Two nodes can be paired if they have the same *content* and the same *place*. The content is a hash of all that can be
-reached from the node through blank nodes, such as the rest of a list. The place is a hash of the ways that lead to the
+reached from the node through blank nodes, such as the rest of a list. The place is a hash of the paths that lead to the
 node through blank nodes. So a change gives new labels to the changed node and to the nodes that contain it, while its
 siblings and its unchanged parts keep theirs. Each hash takes one pass in topological order, however deep the nesting.
 
@@ -81,7 +81,7 @@ class BlankNodeGraph:
                     self.parents[label].append((link, subject))
 
     def _add_linked_hashes(self, hashes: dict[Label, int], links: _Links, reverse_links: _Links) -> dict[Label, int]:
-        """Add to the hash of each node those of the nodes that it links to, after their own are complete."""
+        """Add to the hash of each node those of the nodes that it links to, in topological order."""
         waiting_counts = {node: len(node_links) for node, node_links in links.items()}
         complete = [node for node in reverse_links if node not in waiting_counts]
         while complete:
@@ -197,7 +197,7 @@ class _Pairing:
 
 
 def replace_labels(line: bytes, labels: Mapping[Label, Label]) -> bytes:
-    """Return a line in which the blank nodes that are keys of `labels` have their other label."""
+    """Return a line in which the blank nodes that are keys of `labels` are replaced with their values."""
     terms = _split_plain_line(line)
     if terms is None:
         return _LABEL_REGEX.sub(lambda match: labels.get(match[0], match[0]), line)

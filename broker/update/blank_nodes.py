@@ -37,7 +37,7 @@ _LinesByGraph = Mapping[GraphName, Collection[bytes]]
 def keep_unchanged_blank_nodes(
     store: pyoxigraph.Store, delta: QuadDelta, rights: Rights, pause: Callable[[], None] | None, *, is_put: bool = False
 ) -> QuadDelta:
-    """Return a delta with the same result up to labels, in which new blank nodes have those of equal deleted ones.
+    """Return an equivalent delta in which new blank nodes take the labels of equal nodes that the delta deletes.
 
     Args:
         store: The view of the store in which `in` is true only of asserted quads.
@@ -81,7 +81,10 @@ def keep_unchanged_blank_nodes(
 
 
 def _select_lines_with_labels(quads: AbstractSet[Quad], is_wanted: Callable[[Quad], bool]) -> _LinesByGraph:
-    """Return the lines that may have a blank node. `is_wanted` is for small sets, which can have inferred quads."""
+    """Return the lines that may have a blank node, by their graph.
+
+    `is_wanted` filters only a small set, which can contain inferred quads.
+    """
     if not isinstance(quads, QuadLines):
         quads = QuadLines(quad for quad in quads if _may_have_blank_node(quad) and is_wanted(quad))
     lines_by_graph = {}
@@ -157,7 +160,7 @@ def _parse_label(label: Label) -> BlankNode:
 def _rename_inserted_nodes(
     delta: QuadDelta, labels: Mapping[Label, Label], new_lines: _LinesByGraph, old_lines: _LinesByGraph
 ) -> QuadDelta:
-    """Return a delta whose inserted lines have other `labels`, without the lines that are then no change."""
+    """Return a delta whose inserted lines have other `labels`, without the lines that no longer change anything."""
     replaced, not_deleted, inserted = QuadLines(), QuadLines(), QuadLines()
     for graph, lines in new_lines.items():
         renamed = [replace_labels(line, labels) for line in lines]

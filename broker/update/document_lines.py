@@ -1,4 +1,4 @@
-"""The lines of a large uploaded document, which a gate prepares before the write has its turn on the core.
+"""The lines of a large uploaded document, which a gate prepares before the write reaches the core thread.
 
 This is a fast path. A write without lines has the same result, but the core must then parse its text.
 """

@@ -28,7 +28,7 @@ _PLAIN_BLOCK_REGEX = re.compile(rb"(?>%b \.\n)*+" % _PLAIN_LINE_PATTERN)
 
 
 def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
-    """Return the lines of a graph, which include its inferred triples. Raises MalformedRequest."""
+    """Return the lines of a graph, including its inferred triples. Raise `MalformedRequest` for a damaged IRI."""
     blocks: list[bytes] = []
     line_count = _read_blocks(store, graph, blocks.append, pause)
     return DumpedLines(blocks, line_count)
@@ -37,7 +37,11 @@ def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], No
 def read_asserted_lines(
     store: pyoxigraph.Store, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
 ) -> None:
-    """Call `take_lines` for each batch of a graph's lines, without the inferred triples. Raises MalformedRequest."""
+    """Call `take_lines` for each batch of a graph's lines, without the inferred triples.
+
+    Raises:
+        MalformedRequest: A triple of the graph can't be written as N-Triples.
+    """
     inferred_lines = read_inferred_lines(store, graph, pause)
 
     def take_block(block: bytes) -> None:
@@ -48,7 +52,11 @@ def read_asserted_lines(
 
 
 def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
-    """Return the lines of a graph's inferred triples, which its marker graph repeats. Raises MalformedRequest."""
+    """Return the lines of a graph's inferred triples, which its marker graph repeats.
+
+    Raises:
+        MalformedRequest: A triple of the marker graph can't be written as N-Triples.
+    """
     if isinstance(graph, BlankNode):
         return set()
     try:

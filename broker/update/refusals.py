@@ -2,7 +2,7 @@
 
 A pattern is the WHERE clause of a *trial update*, which inserts one triple with a new blank node. The planners compute
 its delta, which is never written, and which is empty exactly if the pattern has no match. So a pattern has the same
-meaning, limits and rights to read as the WHERE clause of the update that it guards.
+meaning, limits and read rights as the WHERE clause of the update that it guards.
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ class PendingQuadChanges:
                 self.create_graph(graph)
 
     def _select_unasserted(self, graph: GraphName, lines: list[bytes]) -> list[bytes]:
-        """Return those of some lines that the store does not have in a graph, or has only inferred."""
+        """Return the `lines` that are missing from a stored graph, or that the graph has only as inferred triples."""
         return [line for line, quad in zip(lines, parse_lines(graph, lines), strict=True) if quad not in self._store]
 
     def _switch_to_lines(self) -> tuple[QuadLines, QuadLines]:
@@ -141,7 +141,7 @@ class PendingQuadChanges:
 
     def _read_small_graph(self, graph: GraphName) -> Iterable[Quad] | None:
         """Return the stored quads of a graph, or None if it is better read as lines."""
-        if self.effect is not None:  # it needs every quad as an object
+        if self.effect is not None:  # an effect needs every quad as an object
             return self._store.quads_for_pattern(None, None, None, graph)
         if isinstance(self._inserted_quads, QuadLines):
             return None

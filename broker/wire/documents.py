@@ -96,7 +96,7 @@ def to_ntriples(documents: list[RdfDocument], base: str, max_depth: int) -> str:
         RequestError: A document is malformed, has named graphs, or is nested deeper than `max_depth`.
     """
     if all(document.format in _FORMATS_WITHOUT_GRAPHS for document in documents):
-        # These quads are in the default graph, so their N-Quads are N-Triples. That saves an object for each.
+        # These quads are in the default graph, so their N-Quads are N-Triples. That saves a `Triple` for each.
         quads = chain.from_iterable(parse_quads(document, base, max_depth) for document in documents)
         return join_in_chunks(_serialize_in_chunks(quads, RdfFormat.N_QUADS))
     triples = chain.from_iterable(_parse_triples(document, base, max_depth) for document in documents)

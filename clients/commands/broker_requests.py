@@ -2,7 +2,7 @@
 
 An update or a document carries an idempotency key. If its response is lost while the broker can still be reached, the
 command sends it again, provided that the server recognizes keys (`clients/protocol/retried_updates.py`). In every other
-case of doubt, the error gets a note that the write may have been applied, which `clients/cli.py` prints.
+case with an unknown outcome, the error gets a note that the write may have been applied, which `clients/cli.py` prints.
 """
 
 from __future__ import annotations
@@ -139,7 +139,10 @@ def _is_worth_asking_again(error: ClientError) -> bool:
 
 
 def _proves_key_unused(error: ClientError) -> bool:
-    """Return whether the broker has refused the write itself. It would have confirmed one that it had applied."""
+    """Return whether the broker has refused a repeated write, which proves that the first attempt was not applied.
+
+    If the broker had applied the first attempt, it would have recognized the key and confirmed the write.
+    """
     if not isinstance(error, BrokerRefused) or error.code == FOREIGN_ERROR_CODE:
         return False
     return error.status not in {401, 403} and not classify_failure(error).is_temporary

@@ -39,7 +39,7 @@ DEFAULT_BROKER_URL = "http://localhost:8000"
 ADMINISTRATOR_HINT = "give the broker's directory with --data, or an administrator with --identity"
 BROKER_OR_ENDPOINT_HELP = "The broker, or one SPARQL endpoint."
 _SPARQL_FILE_NAME_PATTERN = re.compile(r"[\w./~-]+\.(?:rq|ru|sparql)")
-_MAX_TIMEOUT_S = 1_000_000  # sockets do not take much more
+_MAX_TIMEOUT_S = 1_000_000  # sockets do not accept a much longer timeout
 _access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
 
 
@@ -161,7 +161,7 @@ class CredentialAndTlsOptions:
         assert self.client_id is not None  # The calling command requires the option.
         urls = dict.fromkeys([*split_urls(url), *self.listed_urls])
         settings = self.build_settings()
-        # Of several brokers, one that does not respond must give way to the next.
+        # With several brokers, the command must try the next one instead of waiting.
         transport = WaitingTransport(settings, self.timeout_s) if len(urls) == 1 else None
         return create_broker_credentials(self.client_id, ",".join(urls), settings, transport=transport)
 
@@ -233,7 +233,7 @@ def fetch_authorization_headers(url: str, access: CredentialAndTlsOptions) -> di
 def find_owner_access(data: Path, access: CredentialAndTlsOptions) -> tuple[str, CredentialAndTlsOptions]:
     """Return the URL of the broker that runs on a directory, and its owner's credentials, or raise `ConfigError`.
 
-    Of `access`, only the time limit is kept.
+    The result keeps only the time limit of `access`.
     """
     owner = OwnerFile.find_running_broker(data)
     return owner.url, CredentialAndTlsOptions(token=owner.key or None, timeout_s=access.timeout_s)

@@ -1,12 +1,12 @@
 """The selection of the quads that `triplewire export` writes, on the unparsed lines of a dump.
 
-Theory of operation. Every broker has Oxigraph write its dumps, so a quad is one line with single spaces, and equal
+Theory of operation. Every broker writes its dumps with Oxigraph, so a quad is one line with single spaces, and equal
 terms are equal bytes. If all lines are exported as N-Quads, they are only counted and copied. Otherwise a regular
 expression splits each line into its triple and its graph, which is enough to select a graph, and to leave out what
 the broker has derived. The result is that of `DumpMarkers` (`broker/wire/dumps.py`), which needs parsed quads.
 
-Oxigraph's writers name a subject once only if its triples are adjacent. So the formats that group triples get them
-sorted by graph and subject.
+Oxigraph's writers repeat a subject unless its triples are adjacent. So for the formats that group triples, the lines
+are first sorted by graph and subject.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ _NOT_A_DUMP_MESSAGE: Final = "the broker's data is not N-Quads with one quad on 
 class ExportContent:
     """The quads to export: the asserted ones of a dump, or of its graph `selection`.
 
-    The constructor copies the whole dump into `spool`. It and the methods raise `click.ClickException` if the dump is
-    not as a broker writes it.
+    The constructor copies the whole dump into `spool`. The constructor and the methods raise `click.ClickException` if
+    the dump does not have the form that a broker writes.
 
     Attributes:
         triple_count: The number of quads that `write` has written.

@@ -209,7 +209,7 @@ class _BatchSender:
         try:
             self._client.add_to_dataset(batch.to_trig())
         except BrokerRefused as error:
-            # Other servers may have no Graph Store at that URL, and the first brokers expect only one graph there.
+            # Other servers may have no Graph Store at that URL, and early brokers expect only one graph there.
             if error.status not in _NO_GRAPH_STORE_STATUSES and error.code != MalformedRequest.code:
                 raise
             self._server_accepts_datasets = False

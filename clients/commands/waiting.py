@@ -1,6 +1,6 @@
 """How a command waits for a broker.
 
-A large write can hold a broker up for minutes, and no response tells that from a broker that hangs. So without
+A large write can block a broker for minutes, and a client cannot tell such a broker from one that hangs. So without
 `--timeout`, a command limits only the time to connect, and says on standard error that it waits.
 
 A process that dies closes its connections, but a machine that vanishes does not. While a command waits, it therefore
@@ -32,7 +32,7 @@ T = TypeVar("T")
 CHECK_INTERVAL_S = 5.0
 MAX_UNREACHABLE_S = ClientSettings().timeout_s
 NOTICE_INTERVAL_S = 30.0
-# These also end a dead connection after 30 seconds. macOS has another name for the first.
+# These options also end a dead connection after 30 seconds. TCP_KEEPALIVE is the name of TCP_KEEPIDLE on macOS.
 _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 10, "TCP_KEEPALIVE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
 
 

@@ -372,7 +372,8 @@ class AsyncConnection(AsyncClosing):
             except ClientError as error:
                 if not classify_failure(error).is_unreachable:
                     raise
-                # Of several requests that fail together, only the first switches. The next would switch back.
+                # If several requests fail together, only the first switches brokers. A second switch could return to
+                # the failed broker.
                 if current_url == self._failover.url_at_current_broker(url):
                     self._failover.switch_to_next_broker()
                 delay_s = backoff.next_delay_s()

@@ -54,7 +54,7 @@ class HttpDriver:
             while True:
                 try:
                     result = self._perform_io_step(step)
-                except (ClientError, KeyboardInterrupt) as error:  # the flow may add what the interruption means
+                except (ClientError, KeyboardInterrupt) as error:  # the flow may add a note to an interruption
                     step = flow.throw(error)
                 else:
                     step = flow.send(result)

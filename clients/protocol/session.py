@@ -279,7 +279,7 @@ class SubscriberSession:
         return []
 
     def mark_paused_subscriptions_offline(self) -> None:
-        """Show that subscriptions wait for a new token, unless one is on its way to the broker.
+        """Mark the subscriptions that wait for a new token as offline, unless one is on its way to the broker.
 
         Tokens expire routinely, so the application does not see a pause that ends within a round trip.
         """

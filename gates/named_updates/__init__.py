@@ -7,7 +7,7 @@ A caller with the right `run` gets a *trusted* update, which is planned with the
 because the operator has written the text, and because a call cannot redirect the update to other graphs:
 
 - Each value becomes exactly one term of its declared type (`values.py`). An optional value or a list becomes any
-  number of such terms, and may stand only where none of them means no match (`value_uses.py`).
+  number of such terms, and may stand only where an absent value matches nothing (`value_uses.py`).
 - Each graph is a constant, the caller, or a value that is checked against the caller's own rights. No variable is the
   address of LOAD or SERVICE (`text_checks.py`).
 - The update still carries the graphs that the caller may read. As for any update, the response has only the counts,

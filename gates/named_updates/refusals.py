@@ -71,7 +71,10 @@ def _check_braces(pattern: str) -> None:
 
 
 def _check_variables_can_be_bound(where: tree.GroupGraphPattern) -> None:
-    """Refuse a variable that only expressions use. A FILTER with such a misspelled name would let every call pass."""
+    """Refuse a variable that is used only in expressions, and so is never bound.
+
+    Its name is probably misspelled, and a FILTER that uses it would let every call pass.
+    """
     used: set[str] = set()
     bound: set[str] = set()
     for node in tree.walk(where):

@@ -274,8 +274,8 @@ class GraphStoreGate:
         response: HttpResponse,
         location: str | None = None,
     ) -> None:
-        """Apply a PUT or POST. A large document is prepared on a thread, so that no other update waits for that."""
-        # Only a remote store has no digests, and it takes the text.
+        """Apply a PUT or POST. A large document is prepared on a worker thread, so that other updates do not wait."""
+        # A store without digests is a remote store, which needs the text.
         if self._digests is None or not upload.can_skip_parsing:
             await self._apply_write(write, upload.fingerprint, request, response, location)
             return

@@ -1,4 +1,4 @@
-"""One plan for the queries of all users who each may read a graph of their own.
+"""A shared plan for the queries of users who may each read a graph of their own.
 
 The tables under GRAPH hold only the graphs that a client may read, so each such user would have a plan of their own. A
 change of the shared data would then run all those plans, even if it concerns one user.
@@ -41,9 +41,10 @@ _ALL_NAMED_GRAPHS = GraphSet(None)
 
 
 def share_plan(plan: Plan, instance: QueryTemplateInstance) -> tuple[Plan, QueryTemplateInstance]:
-    """Return an equivalent plan that does not name a user's own graph, with its instance. Other plans are unchanged.
+    """Return an equivalent plan that does not name a user's own graph, and the instance for that plan.
 
-    The query must not use NOW(), because the clock of a plan watches only the graphs of its first query.
+    A plan that reads no such graph is returned unchanged. The query must not use NOW(), because the clock of a plan
+    watches only the graphs of its first query.
     """
     graph_sets = {source.graphs for source in map(_find_named_source, plan.list_lookups()) if source is not None}
     if len(graph_sets) != 1:

@@ -162,7 +162,7 @@ def read_last_sequence(path: Path) -> int:
     """Return the last record that a closed file covers, or 0 if that is unknown. This works on a full disk."""
     try:
         with contextlib.closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True)) as connection:
-            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # keeps the index of the log in memory
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # keeps the write-ahead log's index in memory
             return int(connection.execute("SELECT sequence FROM state").fetchone()[0] or 0)
     except sqlite3.Error:
         return 0

@@ -100,10 +100,10 @@ class Part(abc.ABC, Generic[_Sections]):
         """
 
     async def postpone(self, sections: _Sections) -> bool:
-        """Prepare to let the broker start without the sections, and return whether that is possible without a loss.
+        """Prepare for the broker to start without this part's sections, and return whether that loses no data.
 
-        This is called if a start has failed because a disk is full. The part then gets a start of its own, which is
-        repeated until it or a reload succeeds.
+        The broker calls this method if its start has failed because a disk is full. If the result is True, the broker
+        starts this part separately, and retries until that start or a reload succeeds.
         """
         return False
 

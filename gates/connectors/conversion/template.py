@@ -124,7 +124,8 @@ class MessageToUpdateConverter:
         return message
 
     def _is_deletion_marker(self, message: InputMessage) -> bool:
-        # MQTT deletes a retained message with an empty one. That can also be a device's fault, so it needs `filters`.
+        # MQTT deletes a retained message with an empty one. But an empty message can also come from a faulty device, so
+        # it counts as a deletion only with `filters`.
         config = self._config
         return message.is_tombstone or (not message.body and config.filters and config.kind in {MQTT, KAFKA})
 

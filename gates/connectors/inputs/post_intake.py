@@ -203,7 +203,8 @@ class PostIntake:
 def _derive_keys(post: Post, settings: InputSettings) -> _PostKeys:
     state_name = settings.config.state_name or post.input_name
     delivery_key = compute_request_fingerprint(("post", state_name, post.sender, post.idempotency_key))
-    # The store tells a client's users apart, and needs the same key for a retry of what version 0.6 has applied.
+    # This key omits the user tag, so that it matches the receipt of a post that version 0.6 has applied. The store
+    # tells a client's users apart by the sender.
     client_id, _ = split_key_owner(post.sender)
     key = compute_request_fingerprint(("post", state_name, client_id, post.idempotency_key))
     return _PostKeys(delivery_key, encode_sender_key(post.sender, key, compute_request_fingerprint((post.body,))))

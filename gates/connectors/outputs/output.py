@@ -134,7 +134,7 @@ class OutputConnector(InternalSubscription):
             )
 
     async def _enqueue_when_there_is_space(self, notifications: list[Notification]) -> None:
-        """Store notifications in the queue. On a full disk, retry while the subscription holds the later ones.
+        """Store notifications in the queue. On a full disk, retry while the subscription buffers later ones.
 
         Ending the subscription instead would lose the first updates after the disk has space again, such as the
         backlog of an input that raises an alarm and clears it.

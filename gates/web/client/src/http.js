@@ -11,7 +11,7 @@ const DEFAULT_PATHS = { query: "/query", update: "/update", subscribe: "/subscri
 export class Http {
   #fetch;
   #reads = new Set(); // the controllers of the waiting reads
-  #hasSucceeded = false; // so the broker's CORS rules admit this page
+  #hasSucceeded = false; // a successful request proves that the broker's CORS rules admit this page
   #draining; // a promise that the pool has no more silent connections
 
   constructor(url, paths, fetch) {

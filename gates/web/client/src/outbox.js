@@ -197,7 +197,8 @@ export class Outbox {
   #mayRetry(error, { login, tokenText }) {
     // A remote store ignores keys, so it would apply a retry again.
     if (this.#requests.areKeysIgnored && isOutcomeUnknown(error)) return false;
-    // No later token helps a guest's update, which stays the guest's. A proxy or a host may want new cookies instead.
+    // A guest's update is never sent with a later token, so a retry cannot help it. But a 401 from a proxy or a host
+    // application may only ask for new cookies.
     if (error.status === 401) return login.canRenew && (Boolean(tokenText) || error.code !== NO_TOKEN_CODE);
     return isTemporary(error) || (error.status >= 500 && ["http_error", "store_error"].includes(error.code));
   }
