@@ -31,7 +31,7 @@ class NamedUpdate:
     Attributes:
         configured: The text, with a forced binding for each value and for the caller.
         optional_variables: The names of the variables whose type ends with `?` or `*`.
-        warnings: What looks wrong in the section.
+        warnings: The warnings about likely mistakes in the section.
 
     Raises:
         ConfigError: The section is invalid.

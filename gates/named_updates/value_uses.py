@@ -18,7 +18,7 @@ _FUNCTIONS_OF_UNBOUND_VARIABLES = frozenset({"BOUND", "COALESCE", "COUNT"})
 
 
 def check_list_positions(scan: VariableScanResult, optional_names: Collection[str]) -> None:
-    """Raise ValueError if an optional value or a list stands where SPARQL does not allow any number of terms."""
+    """Raise ValueError if an optional value or a list stands where SPARQL requires a fixed number of terms."""
     for use in scan.variable_uses:
         if use.name not in optional_names or use.role in {VariableRole.IN_LIST, VariableRole.NOT_IN_LIST}:
             continue

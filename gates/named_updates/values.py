@@ -160,7 +160,7 @@ class ValueType:
 
 
 def _check_comparable(text: str, datatype: str) -> None:
-    """Refuse a literal with which no comparison is true, because a rule that looks for a conflict would find none."""
+    """Refuse a literal that makes every comparison fail, because a rule that looks for a conflict would find none."""
     validate_lexical_form(text, datatype)  # the default in a JSAP file can be invalid
     if datatype in INTEGER_DATATYPES:
         is_comparable = is_well_formed(text, XSD + "long")

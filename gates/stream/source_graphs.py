@@ -79,7 +79,8 @@ def add_earlier_source_graphs(graphs: GraphSet, history: StreamHistory, folder: 
         try:
             write_atomically(path, json.dumps([*lists, last_earlier_number]).encode())
         except OSError as error:
-            if previous != graphs:  # An unchanged record need not be written, so a full disk does no harm.
+            # If the graphs are unchanged, the stored record gives the same result, so a full disk does no harm.
+            if previous != graphs:
                 raise StoreError(f"{path} can't be written: {error.strerror}") from error
     return unite_names(graphs, earlier)
 
