@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from datetime import UTC
 from email.utils import parsedate_to_datetime
 
 
@@ -16,7 +17,9 @@ def parse_retry_after(headers: Mapping[str, str], default_s: float = 0.0) -> flo
     if header.isdecimal() and header.isascii():
         return float(header[:9])
     try:
-        delay_s = parsedate_to_datetime(header).timestamp() - time.time()
+        date = parsedate_to_datetime(header)
+        # A date without a zone is in UTC too (RFC 9110, 5.6.7).
+        delay_s = date.replace(tzinfo=date.tzinfo or UTC).timestamp() - time.time()
     except (ValueError, OverflowError):
         return default_s
     return delay_s if delay_s > 0 else default_s
