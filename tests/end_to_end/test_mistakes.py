@@ -141,7 +141,7 @@ def test_follower_has_its_leaders_settings(building):
 
 
 def test_column_is_added_to_the_pagers_query(building):
-    building.edit("SELECT ?alarm ?room {", "SELECT ?alarm ?room ?since { ?alarm b:since ?since .")
+    building.edit("SELECT ?alarm ?room {", "SELECT ?alarm ?room ?since { ?alarm tw:since ?since .")
     building.edit('"too warm: ${room|localname}"', '"too warm: ${room|localname} since ${since}"')
     building.restart()
     building.assert_complete()
