@@ -95,7 +95,7 @@ def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> Non
             load_without_blank_nodes(store, plain)
             load_with_blank_nodes(store, labeled)
     else:
-        for batch in _iter_batches(quads):
+        for batch in split_into_batches(quads):
             store.extend(batch)
 
 

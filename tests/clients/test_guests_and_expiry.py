@@ -1,4 +1,4 @@
-"""What the Python and JavaScript clients do with a guest's refused call, and with a token that expires."""
+"""Tests for refused guest calls and token expiry in the Python and JavaScript clients."""
 
 import threading
 

@@ -1,4 +1,4 @@
-"""What commands do when the response to a write is lost."""
+"""Tests for commands that send a write and receive no response."""
 
 import asyncio
 
