@@ -49,6 +49,15 @@ def remove_compression_extension(name: str) -> str:
     return stem if dot + extension.lower() in COMPRESSION_EXTENSIONS else name
 
 
+def detect_compression(head: bytes) -> str:
+    """Return `.gz`, `.bz2` or `.xz` if a file starts like that format, and otherwise an empty string."""
+    if head.startswith(_GZIP_MAGIC):
+        return ".gz"
+    if _BZIP2_MAGIC_PATTERN.match(head):
+        return ".bz2"
+    return ".xz" if head.startswith(_XZ_MAGIC) else ""
+
+
 def decompress(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Return the content of a file that may be compressed with gzip, bzip2 or xz.
 
@@ -56,13 +65,14 @@ def decompress(chunks: Iterator[bytes]) -> Iterator[bytes]:
         UnreadableFile: The data is truncated, damaged or unsupported. Iterating over the result can raise this too.
     """
     head, chunks = peek(chunks, _MAGIC_BYTES)
-    if head.startswith(_GZIP_MAGIC):
+    compression = detect_compression(head)
+    if compression == ".gz":
         chunks = _decompress_gzip(chunks)
-    elif _BZIP2_MAGIC_PATTERN.match(head):
+    elif compression == ".bz2":
         import bz2
 
         chunks = _decompress_streams(chunks, "bzip2", bz2.BZ2Decompressor, OSError)
-    elif head.startswith(_XZ_MAGIC):
+    elif compression == ".xz":
         import lzma
 
         chunks = _decompress_streams(chunks, "xz", lzma.LZMADecompressor, lzma.LZMAError)

@@ -57,7 +57,7 @@ with suppress(JavaNotFound):
 class MappedQuads:
     """The result of `map_to_quads`. Both DataFrames are lazy: each action on them reads the sources again.
 
-    Files that were unpacked from spreadsheets and zip files stay until the process ends. To remove them earlier, use
+    Files that were unpacked from workbooks and archives stay until the process ends. To remove them earlier, use
     the result as a context manager.
 
     Attributes:

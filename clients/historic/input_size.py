@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import zlib
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -13,15 +12,13 @@ from .lexical import SOSA_SIMPLE_RESULT
 from .part_files import is_local_path
 from .plan import ConstantTerm, MappingPlan, MappingSource
 from .sources.parquet_files import open_parquet_file
-from .sources.unpacked import list_local_files
+from .sources.unpacked import has_compressed_suffix, list_local_files, read_stored_sample
 
 _SAMPLE_BYTES: Final = 64 << 10
-_GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
 _MAX_SAMPLED_FILES: Final = 8
 # The assumed size of a value in files whose rows cannot be counted cheaply.
 _BYTES_PER_VALUE: Final = 25
 _BYTES_PER_COMPRESSED_VALUE: Final = 3
-_COMPRESSED_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".orc", ".gz", ".bz2", ".zst", ".lz4", ".snappy", ".deflate")
 _QUADS_PER_VALUE: Final = 5
 
 
@@ -46,15 +43,12 @@ def estimate_value_count(mapping: MappingPlan) -> float:
 
 def _estimate_file(file: Path, format_: str, values_per_row: int) -> float:
     size = file.stat().st_size
-    suffix = file.suffix.lower()
     # The import reports a damaged file.
-    with suppress(OSError, zlib.error, SourceError):
+    with suppress(OSError, SourceError):
         if format_ == "parquet":
             with open_parquet_file(file) as parquet:
                 return float(parquet.metadata.num_rows * values_per_row)
-        if format_ not in ("json", "orc") and (suffix == ".gz" or suffix not in _COMPRESSED_SUFFIXES):
-            with file.open("rb") as stream:
-                head = stream.read(_SAMPLE_BYTES)
-            text = zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(head) if suffix == ".gz" else head
-            return max(text.count(b"\n"), text.count(b"\r"), 1) * values_per_row * size / len(head)
-    return size / (_BYTES_PER_COMPRESSED_VALUE if suffix in _COMPRESSED_SUFFIXES else _BYTES_PER_VALUE)
+        if format_ not in ("json", "orc") and (text := read_stored_sample(file, _SAMPLE_BYTES)) is not None:
+            return max(text.count(b"\n"), text.count(b"\r"), 1) * values_per_row * size / min(size, _SAMPLE_BYTES)
+    is_compressed = file.suffix.lower() == ".orc" or has_compressed_suffix(file.name)
+    return size / (_BYTES_PER_COMPRESSED_VALUE if is_compressed else _BYTES_PER_VALUE)

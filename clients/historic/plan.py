@@ -12,11 +12,12 @@ characters are unescaped. The datatype xsd:string is omitted.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
 
 from .errors import SourceError
+from .sources.origins import FileOrigins
 
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""
@@ -281,6 +282,8 @@ class MappingSource:
     options: tuple[tuple[str, str], ...] = ()
     keep: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
     drop: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
+    # The user's files, if `path` has copies of them. The `repr` identifies a mapping in stored manifests and logs.
+    origins: FileOrigins = field(default=FileOrigins(), repr=False, compare=False)
 
     @property
     def uses_spark_reader(self) -> bool:

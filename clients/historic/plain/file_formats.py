@@ -2,40 +2,36 @@
 
 from __future__ import annotations
 
-import gzip
 import json
 import re
-import zlib
 from collections import Counter
 from pathlib import Path
-from typing import IO, Final
-from zipfile import BadZipFile, ZipFile
+from typing import Final
 
 from triplewire.broker.text_files import detect_encoding
+from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.parquet_files import PARQUET_MAGIC
-from triplewire.clients.historic.sources.unpacked import list_visible_files
+from triplewire.clients.historic.sources.unpacked import read_content_heads
 
 _HEAD_BYTES: Final = 1 << 20
 _MAX_INSPECTED_FILES: Final = 9
 # A CSV file can start with a bracket too, as in `[Header]` or `[2024-01-01 10:00]`.
 _JSON_START_REGEX: Final = re.compile(r'\s*(?:\[\s*)*\{\s*["}]|\s*\[\s*[\["\]]|\s*\[\s*-?[0-9.]+\s*,')
 _LEADING_REMARKS_REGEX: Final = re.compile(r"\A(?:(?://|```|/\*).*\s+)+")
-_JSON_NAME_REGEX: Final = re.compile(r"(?i)\.(?:geo|nd)?jsonl?(?:\.gz)?$")
-_JSON_LINES_NAME_REGEX: Final = re.compile(r"(?i)\.(?:jsonl|ndjson)(?:\.gz)?$")
+_JSON_NAME_REGEX: Final = re.compile(r"(?i)\.(?:geo|nd)?jsonl?$")
+_JSON_LINES_NAME_REGEX: Final = re.compile(r"(?i)\.(?:jsonl|ndjson)$")
 
 
 def detect_record_format(path: Path) -> str:
-    """Return `json`, `jsonl` or `parquet` for a file, or for most of the first files in a folder or a zip file.
+    """Return `json`, `jsonl` or `parquet` for a file, or for most of the first files of a folder, glob or archive.
 
     Return an empty string for any other content, and if the path cannot be read.
     """
     try:
-        if path.suffix.lower() == ".zip" and path.is_file():
-            formats = _detect_member_formats(path)
-        else:
-            files = list_visible_files(path) if path.is_dir() else [path] if path.is_file() else []
-            formats = list(map(_detect_file_format, files[:_MAX_INSPECTED_FILES]))
-    except (OSError, EOFError, zlib.error, BadZipFile, RuntimeError, NotImplementedError):
+        formats = [
+            _detect_format(name, head) for name, head in read_content_heads(path, _MAX_INSPECTED_FILES, _HEAD_BYTES)
+        ]
+    except SourceError:
         return ""
     if "jsonl" in formats:  # A file of one line is also a document.
         formats = ["jsonl" if format_ == "json" else format_ for format_ in formats]
@@ -43,26 +39,7 @@ def detect_record_format(path: Path) -> str:
     return max(counts, key=lambda format_: (counts[format_], format_), default="")
 
 
-def _detect_member_formats(path: Path) -> list[str]:
-    formats = []
-    with ZipFile(path) as archive:
-        names = [name for name in archive.namelist() if not re.search(r"(?:^|/)[._]|/$", name)]
-        for name in names[:_MAX_INSPECTED_FILES]:
-            with archive.open(name) as stream:
-                formats.append(_detect_stream_format(stream, name))
-    return formats
-
-
-def _detect_file_format(file: Path) -> str:
-    with file.open("rb") as stream:
-        return _detect_stream_format(stream, file.name)
-
-
-def _detect_stream_format(stream: IO[bytes], name: str) -> str:
-    head = stream.read(_HEAD_BYTES)
-    if name.lower().endswith(".gz") and not head.startswith(PARQUET_MAGIC):
-        stream.seek(0)
-        head = gzip.GzipFile(fileobj=stream).read(_HEAD_BYTES)
+def _detect_format(name: str, head: bytes) -> str:
     if head.startswith(PARQUET_MAGIC) and b"\0" in head:
         return "parquet"
     encoding, bom_length = detect_encoding(head)

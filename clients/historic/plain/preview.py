@@ -25,7 +25,7 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.register import IN_REGISTER, describe_repeated_things
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
-from triplewire.clients.historic.sources.unpacked import unpack_sources
+from triplewire.clients.historic.sources.prepared import prepare_local_sources
 
 from .evaluation import Quad, SourceMapper
 from .mapped_rows import check_rules, map_selected_rows, select_rows
@@ -115,7 +115,7 @@ def preview_files(
     """
     check_rules(mapping)
     preview = ImportPreview()
-    with unpack_sources(mapping) as unpacked:
+    with prepare_local_sources(mapping) as unpacked:
         for source in unpacked.sources:
             _add_source(preview, unpacked, source, max_values, max_quads)
     preview.quads = list(dict.fromkeys(preview.quads))
@@ -153,11 +153,11 @@ def _add_source(
     readings: dict[Reading, None] = {}
     values_by_observation: defaultdict[str, list[tuple[int, Hashable]]] = defaultdict(list)
     lines_by_thing: defaultdict[str, list[int]] = defaultdict(list)
-    results = map_selected_rows(rows, mapping, source, preview.notes, name_file=lambda file: file.name)
+    results = map_selected_rows(rows, mapping, source, preview.notes, source.origins.find_short_name)
     for index, (row, mapped) in enumerate(results):
         if mapped.reasons:
             cause = "; ".join(mapped.explanations) or ", ".join(sorted(mapped.reasons))
-            preview.rejections.append(_describe_rejection(row, cause))
+            preview.rejections.append(_describe_rejection(row, source, cause))
         if len(preview.quads) < max_quads:
             preview.quads += mapped.quads
         if thing := next((quad[0] for quad in mapped.quads if quad[1] == _IN_REGISTER), None):
@@ -176,8 +176,8 @@ def _add_source(
     preview.conflicts = preview.conflicts or _find_conflicts(values_by_observation, rows, mapping, source)
 
 
-def _describe_rejection(row: SourceRow, cause: str) -> str:
-    return f"{row.file.name}:{row.line}: {cause}: {row.text[:_MAX_ROW_TEXT_CHARS]}"
+def _describe_rejection(row: SourceRow, source: MappingSource, cause: str) -> str:
+    return f"{source.origins.find_short_name(row.file)}:{row.line}: {cause}: {row.text[:_MAX_ROW_TEXT_CHARS]}"
 
 
 def _find_conflicts(

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import codecs
 import csv
-import gzip
 import io
 import json
 import re
-import zlib
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 from pathlib import Path
 from typing import IO, Any, Final
 
-from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, RowRejectionReason
@@ -30,14 +27,19 @@ from triplewire.clients.historic.sources.csv_layout import (
 from triplewire.clients.historic.sources.offset_check import OffsetCheck
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema
 from triplewire.clients.historic.sources.saved_pages import describe_missing_pages, has_next_page
-from triplewire.clients.historic.sources.unpacked import list_local_files
+from triplewire.clients.historic.sources.unpacked import (
+    SUFFIXES_ONLY_FOR_SPARK,
+    build_file_name_cell,
+    decode_content,
+    list_local_files,
+    open_source_file,
+)
 
 from .evaluation import Row, select_json_values
 from .json_values import parse_json
 from .parquet_rows import read_parquet_rows, read_partition_cells
 
 _FORMATS: Final = ("csv", "json", "jsonl", "parquet")
-_SUFFIXES_ONLY_FOR_SPARK: Final = (".bz2", ".zst", ".lz4", ".snappy", ".deflate")
 MAX_JSON_DOCUMENT_CHARS: Final = 64 << 20
 _PADDING: Final = "".join(map(chr, range(33)))  # Spark trims spaces and control characters.
 _UNDECODABLE_REGEX: Final = re.compile("[\udc80-\udcff]")  # The error handler `surrogateescape` writes these.
@@ -55,7 +57,7 @@ class SourceRow:
 
 
 class SourceReader:
-    """A reader of the rows of one source. Its `path` must already be unpacked (`sources/unpacked.py`).
+    """A reader of the rows of one source. Its `path` must already be unpacked (`sources/prepared.py`).
 
     Raises:
         SparkRequired: The source is not a local CSV, JSON or Parquet file.
@@ -73,7 +75,7 @@ class SourceReader:
         self._partition_cells: dict[Path, dict[str, Any]] = {}
         if source.format == "parquet":
             self._partition_cells = read_partition_cells(to_local_path(source.path), self._files)
-        elif any(file.suffix in _SUFFIXES_ONLY_FOR_SPARK for file in self._files):
+        elif any(file.suffix in SUFFIXES_ONLY_FOR_SPARK for file in self._files):
             raise SparkRequired(f"{source.name} has a compression that only Spark reads")
         self._columns_by_file: dict[Path, tuple[str, ...]] = {}
         self._parquet_schema = ParquetSchema(self._files if source.format == "parquet" else ())
@@ -124,7 +126,7 @@ class SourceReader:
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
         if self._files_with_next_page.issuperset(self._files):
             notes.append(describe_missing_pages(str(self._files[-1])))
-        return notes + self._offset_check.describe_contradictions()
+        return [*map(self._source.origins.restore_names, notes), *self._offset_check.describe_contradictions()]
 
     def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
         """Yield the rows of all files in order, or of one. The source's `nulls`, `keep` and `drop` are not applied.
@@ -138,22 +140,22 @@ class SourceReader:
             try:
                 yield from self._read_parquet(file) if self._source.format == "parquet" else self._read_text(file)
                 self._read_bytes = earlier_bytes + file.stat().st_size
-            except (OSError, EOFError, zlib.error, csv.Error, UnicodeError) as error:
+            except (OSError, csv.Error, UnicodeError) as error:
                 raise SourceError(f"{file} can't be read: {error}") from error
 
     def _read_text(self, file: Path) -> Iterator[SourceRow]:
         earlier_bytes = self._read_bytes
-        with file.open("rb") as raw, self._decode(file, raw) as text:
+        with open_source_file(file) as (content, count_stored_bytes), self._decode(content) as text:
             if self._source.format == "json":
                 yield from self._read_json_document(file, text)
                 return
             for row in self._read_csv(file, text) if self._source.format == "csv" else _read_jsonl(file, text):
-                self._read_bytes = earlier_bytes + raw.tell()
+                self._read_bytes = earlier_bytes + count_stored_bytes()
                 yield row
 
     def _read_parquet(self, file: Path) -> Iterator[SourceRow]:
         earlier_bytes, size = self._read_bytes, file.stat().st_size
-        other_cells = self._partition_cells[file] | _build_file_name_cell(file)
+        other_cells = self._partition_cells[file] | _build_file_name_cells(file)
         # As in Spark, a column that only some files have is null in the others.
         null_cells = dict.fromkeys(self._parquet_schema.column_names)
         for number, (cells, fraction) in enumerate(read_parquet_rows(file, self._parquet_schema), start=1):
@@ -165,13 +167,10 @@ class SourceReader:
                 null_cells | cells | other_cells,
             )
 
-    def _decode(self, file: Path, raw: IO[bytes]) -> io.TextIOWrapper[Any]:
-        stream: Any = gzip.GzipFile(fileobj=raw) if file.suffix == ".gz" else raw
-        encoding, bom_length = detect_encoding(stream.read(4096))
-        stream.seek(bom_length)
+    def _decode(self, content: io.BufferedReader) -> io.TextIOWrapper[Any]:
         try:
-            codec = codecs.lookup(self._source.encoding if encoding == "utf-8" else encoding).name
-            return io.TextIOWrapper(stream, "utf-8" if codec == "ascii" else codec, "surrogateescape", newline="")
+            codec = codecs.lookup(self._source.encoding).name
+            return decode_content(content, "utf-8" if codec == "ascii" else codec, "surrogateescape")
         except LookupError:
             raise SourceError(f"{self._source.name}: the encoding {self._source.encoding!r} is not known") from None
 
@@ -186,7 +185,7 @@ class SourceReader:
         splitter = _CellSplitter(source)
         preamble_lines = set(layout.preamble_lines)
         preamble_cells = {join_preamble_cells(cells, len(columns)) for cells in layout.preamble_cells}
-        other_cells = dict.fromkeys(self._expected.names) | _build_file_name_cell(file)
+        other_cells = dict.fromkeys(self._expected.names) | _build_file_name_cells(file)
         lines = chain(head, text)
         for number, line in _group_lines_into_records(lines, source) if is_multiline else enumerate(lines, start=1):
             record = _replace_undecodable(line.rstrip("\r\n"))
@@ -233,8 +232,8 @@ def _is_path_into(name: str, columns: tuple[str, ...]) -> bool:
     return name.startswith(("$.", "$[")) and parse_json_path(name)[0] in columns
 
 
-def _build_file_name_cell(file: Path) -> dict[str, str]:
-    return {FILE_NAME_FIELD: Path(file.name.removesuffix(".gz")).stem}
+def _build_file_name_cells(file: Path) -> dict[str, str]:
+    return {FILE_NAME_FIELD: build_file_name_cell(file)}
 
 
 def _replace_undecodable(text: str) -> str:
@@ -266,7 +265,7 @@ def _build_json_row(file: Path, number: int, text: str, value: Any) -> SourceRow
         value = dict(enumerate(value))
     if not isinstance(value, dict):
         raise SparkRequired(f"{file} has rows that are neither JSON objects nor arrays")
-    return SourceRow(file, number, text, value | _build_file_name_cell(file))
+    return SourceRow(file, number, text, value | _build_file_name_cells(file))
 
 
 def _group_lines_into_records(lines: Iterable[str], source: MappingSource) -> Iterator[tuple[int, str]]:

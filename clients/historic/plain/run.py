@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Final
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
@@ -30,7 +31,8 @@ from triplewire.clients.historic.parts.report import MappingReport
 from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
-from triplewire.clients.historic.sources.unpacked import list_local_files, unpack_sources
+from triplewire.clients.historic.sources.prepared import prepare_local_sources
+from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .evaluation import RowEvaluator, SourceMapper
 from .local_folder import LocalFolder
@@ -60,7 +62,7 @@ def run_mapping_without_spark(
     check_rules(plan)
     check_local_quarantine(to_local_path(quarantine))
     merger: RowMerger = PointMerger(mapping) if isinstance(mapping, PointMapping) else QuadMerger()
-    with unpack_sources(plan) as unpacked:
+    with prepare_local_sources(plan) as unpacked:
         run = _Run(unpacked, merger)
         for source in unpacked.sources:
             run.add_source(source)
@@ -103,12 +105,12 @@ class _Run:
         rows = self._read_rows(source, mapper)
         self._row_count += len(rows)
         self._count_missing_cells(rows, mapper)
-        for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, name_file=str):
+        for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, source.origins.find_original):
             self._merger.add_row(mapped.quads)
             if mapped.reasons:
                 self.rejected_rows.append(
                     {
-                        "file": format_file_uri(row.file),
+                        "file": format_file_uri(Path(source.origins.find_original(row.file))),
                         "line": row.line,
                         "source": source.name,
                         "reasons": sorted(reason.value for reason in mapped.reasons),

@@ -15,6 +15,7 @@ from pyoxigraph import Literal
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.references import parse_json_path
+from triplewire.clients.historic.sources.unpacked import remove_compression_suffix
 
 from .document import RmlNode
 from .vocabulary import rml_local_name
@@ -151,7 +152,7 @@ def _parse_source_format(node: RmlNode, path: str) -> str:
             f"only {', '.join(_FORMAT_BY_REFERENCE_FORMULATION)}"
             f"{format_did_you_mean(name, _FORMAT_BY_REFERENCE_FORMULATION)}"
         )
-    stem = path.removesuffix(".gz")
+    stem = remove_compression_suffix(path)
     return next(
         (suffix_format for suffix, suffix_format in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)),
         format_,

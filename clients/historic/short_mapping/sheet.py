@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import csv
-import gzip
 import re
-import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -25,9 +23,10 @@ from triplewire.clients.historic.sources.csv_layout import (
     create_csv_reader,
     make_unique_column_names,
 )
-from triplewire.clients.historic.sources.csv_text import GZIP_MAGIC, read_csv_lines
+from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
+from triplewire.clients.historic.sources.unpacked import open_source_file
 
 from .units import UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
 
@@ -204,14 +203,8 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
     Raises:
         SourceError: The file cannot be read, or contains no table.
     """
-    try:
-        with path.open("rb") as raw:
-            data = raw.read(_MAX_SAMPLE_BYTES)
-        if data.startswith(GZIP_MAGIC):
-            with gzip.open(path) as unpacked:
-                data = unpacked.read(_MAX_SAMPLE_BYTES)
-    except (OSError, EOFError, zlib.error) as error:
-        raise SourceError(f"{path}: {error}") from error
+    with open_source_file(path) as (content, _):
+        data = content.read(_MAX_SAMPLE_BYTES)
     is_complete = len(data) < _MAX_SAMPLE_BYTES
     encoding, bom_length = detect_encoding(data)
     data = data[bom_length:]
@@ -226,9 +219,7 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
     if max_lines is not None:
         text = "".join(text.splitlines(keepends=True)[:max_lines])
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
-        raise SourceError(
-            f"{path}: the file is JSON: the name of a gzipped file must end in .gz, and a folder needs one format"
-        )
+        raise SourceError(f"{path}: the file is JSON: all files of a source need the same format")
     if UNCALCULATED_FORMULA in text:
         row = text.count("\n", 0, text.index(UNCALCULATED_FORMULA)) + 1
         raise SourceError(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from triplewire.clients.historic.plan import FILE_NAME_FIELD
+from triplewire.clients.historic.sources.unpacked import build_file_name_cell
 from triplewire.clients.historic.sources.utc_offsets import find_offsets_above_table
 
 from .sheet import CsvSample
@@ -21,7 +22,7 @@ def find_stated_offsets(sheet: CsvSample) -> tuple[str, dict[str, str]]:
         offsets = {}
         for file in sheet.files:
             _, file_offsets = _parse_lines(sheet.read_lines_above_data(file), sheet)
-            offsets[file.with_name(file.name.removesuffix(".gz")).stem] = file_offsets.get("", "")
+            offsets[build_file_name_cell(file)] = file_offsets.get("", "")
         if len(set(offsets.values())) > 1:
             return FILE_NAME_FIELD, offsets
     return _parse_lines(sheet.lines_above_data, sheet)

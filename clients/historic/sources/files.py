@@ -34,6 +34,7 @@ from triplewire.clients.historic.spark.internals import (
 
 from .positions import select_with_positions
 from .table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
+from .unpacked import has_compressed_suffix
 
 MAX_FIRST_LINE_BYTES: Final = 1 << 20
 _FILE_HEAD_BYTES: Final = 64 << 10
@@ -223,7 +224,9 @@ def estimate_file_sizes(spark: SparkSession, uris: Sequence[str]) -> dict[str, i
     else:
         files = spark.read.format("binaryFile").load(to_spark_reader_paths(list(uris)))
         lengths = _collect_by_file(files, F.col("length"), uris)
-    return {uri: lengths.get(uri, 0) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1) for uri in uris}
+    return {
+        uri: lengths.get(uri, 0) * (_ASSUMED_COMPRESSION_RATIO if has_compressed_suffix(uri) else 1) for uri in uris
+    }
 
 
 def estimate_total_bytes(spark: SparkSession, uris: Sequence[str]) -> int:
@@ -237,18 +240,13 @@ def _get_file_length(spark: SparkSession, uri: str) -> int:
     return int(file_system.getFileStatus(path).getLen())
 
 
-def _is_compressed(uri: str) -> bool:
-    """Return whether a file has the suffix of a compression format."""
-    return uri.endswith((".gz", ".bz2", ".zst", ".lz4", ".snappy", ".deflate"))
-
-
 def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, charset: str) -> DataFrame | None:
     """Return about `fraction` of all lines as a frame that needs no Spark task, or None if the files cannot be sampled.
 
     The sample consists of the lines that start in a few evenly spaced byte ranges; nothing else is read. The
     frame has the column `value`, and dummy values for the location columns of `read_text_lines`.
     """
-    if any(_is_compressed(uri) for uri in uris):
+    if any(has_compressed_suffix(uri) for uri in uris):
         return None
     ends = list(accumulate(estimate_file_sizes(spark, uris).values()))
     distance = ends[-1] / _SAMPLED_BYTE_RANGE_COUNT

@@ -11,8 +11,9 @@ import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
+from urllib.parse import unquote
 from uuid import uuid4
 
 from py4j.protocol import Py4JError
@@ -21,7 +22,7 @@ from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
-from triplewire.clients.historic.part_files import is_local_path
+from triplewire.clients.historic.part_files import display_path, is_local_path
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
 from triplewire.clients.historic.spark.failures import translate_read_errors
 from triplewire.clients.historic.spark.hadoop import HadoopFolder, download_file
@@ -29,7 +30,8 @@ from triplewire.clients.historic.spark.internals import has_jvm
 
 from .csv_layout import find_columns_used_by_mapping
 from .files import find_common_path_prefix, list_files, relative_file_path, to_spark_reader_paths
-from .unpacked import has_packed_suffix, unpack_sources
+from .prepared import prepare_local_sources
+from .unpacked import has_packed_suffix, redirect_source
 
 _PARQUET_TYPE_ERROR_REGEX: Final = re.compile("PARQUET_TYPE_|CANNOT_MERGE_")
 
@@ -52,7 +54,7 @@ def prepare_sources(
             _download(spark, source, stack) if _needs_download(spark, mapping, source) else source
             for source in originals
         )
-        unpacked = stack.enter_context(unpack_sources(replace(mapping, sources=local_sources), for_spark=True))
+        unpacked = stack.enter_context(prepare_local_sources(replace(mapping, sources=local_sources), for_spark=True))
         copies = {
             source.name: _share(spark, source, shared_folder, stack)
             for original, source in zip(originals, unpacked.sources, strict=True)
@@ -73,7 +75,12 @@ def _needs_download(spark: SparkSession, mapping: MappingPlan, source: MappingSo
         return True
     if source.format == "parquet":
         return _has_unreadable_parquet_types(spark, source.path)
-    return source.format == "csv" and TITLE_FIELD in find_columns_used_by_mapping(mapping, source.name).names
+    if source.format == "csv" and TITLE_FIELD in find_columns_used_by_mapping(mapping, source.name).names:
+        return True
+    # A suffix such as `.csv` tells what the files are, and saves a listing.
+    if source.format not in ("csv", "json", "jsonl") or PurePosixPath(source.path).suffix[1:].isalpha():
+        return False
+    return any(map(has_packed_suffix, list_files(spark, source.path)))
 
 
 def _has_unreadable_parquet_types(spark: SparkSession, path: str) -> bool:
@@ -88,19 +95,22 @@ def _download(spark: SparkSession, source: MappingSource, stack: ExitStack) -> M
     if not has_jvm(spark):
         raise SourceError(f"{source.path} must be unpacked or converted, which is not possible over Spark Connect")
     uris = list_files(spark, source.path)
-    if len(uris) > 1 and has_packed_suffix(source.path):
-        raise SourceError(f"{source.path} has several packed files: import them separately")
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
     base = find_common_path_prefix(spark, source.path)
+    originals = {}
     for uri in uris:
         *subfolders, name = relative_file_path(base, uri).split("/")
-        # Spark skips the subfolders of Parquet files that are not partitions.
-        target = folder.joinpath(*(part for part in subfolders if "=" in part), name)
+        if source.format == "parquet":  # Spark skips the subfolders that are not partitions.
+            subfolders = [part for part in subfolders if "=" in part]
+        target = folder.joinpath(*subfolders, name)
         if target.exists():
             raise SourceError(f"{source.name} has two files named {name}: import them separately")
         with translate_read_errors(f"{uri} can't be downloaded"):
             download_file(spark, uri, target)
-    return replace(source, path=str(target if has_packed_suffix(source.path) else folder))
+        originals[target] = unquote(uri)
+    downloaded = redirect_source(source, folder, originals)
+    stack.enter_context(downloaded.origins.restore_names_in_errors())
+    return downloaded
 
 
 def _share(spark: SparkSession, source: MappingSource, shared_folder: str | None, stack: ExitStack) -> MappingSource:
@@ -119,7 +129,10 @@ def _share(spark: SparkSession, source: MappingSource, shared_folder: str | None
             folder.remove(name)
 
     folder.upload(Path(source.path), name)
-    return replace(source, path=folder.path_of(name))
+    path = folder.path_of(name)
+    origins = replace(source.origins, folder=display_path(path))
+    stack.enter_context(origins.restore_names_in_errors())
+    return replace(source, path=path, origins=origins)
 
 
 def _check_executors_can_read(spark: SparkSession, source: MappingSource) -> None:

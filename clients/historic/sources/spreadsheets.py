@@ -16,14 +16,16 @@ from triplewire.clients.historic.errors import SourceError
 UNCALCULATED_FORMULA: Final = "#formula without a stored result"
 """The text of a cell whose formula no program has calculated. An empty cell would silently count as a gap."""
 
-_SPREADSHEET_SUFFIXES: Final = (".xlsx", ".xlsm")
+SPREADSHEET_SUFFIXES: Final = (".xlsx", ".xlsm")
 _DAY_ZERO: Final = datetime(1899, 12, 31)  # noqa: DTZ001 - spreadsheets have no zones
 # Quoted text and the brackets of colors and locales do not count.
 _DATE_FIELD_IN_FORMAT_REGEX: Final = re.compile(r'(?i)(?>"[^"]*"|\[[^\]]*\]|[^"\[dy])*+[dy]')
 
 
-def write_sheet_as_csv(path: Path, table: IO[str]) -> None:
-    """Write the first visible sheet as CSV. Spreadsheet rows end at their last filled cell, so all are padded.
+def write_sheet_as_csv(file: IO[bytes], name: str, table: IO[str], delimiter: str, quote: str) -> bool:
+    """Write the first visible sheet as CSV, and return whether a cell has a line break. `name` is for messages.
+
+    Spreadsheet rows end at their last filled cell, so all are padded.
 
     Raises:
         SourceError: The file has no readable sheet.
@@ -31,15 +33,18 @@ def write_sheet_as_csv(path: Path, table: IO[str]) -> None:
     width = 0
     formula_positions = set()
     # openpyxl reads either the formulas or their results.
-    with _open_visible_sheets(path, with_results=False) as (sheet, *_):
+    with _open_visible_sheets(file, name, with_results=False) as (sheet, *_):
         for number, cells in enumerate(sheet.rows):
             width = max(width, len(cells))
             formula_positions |= {(number, index) for index, cell in enumerate(cells) if cell.data_type == "f"}
-    writer = csv.writer(table, lineterminator="\n")
-    with _open_visible_sheets(path, with_results=True) as (sheet, *_):
+    writer = csv.writer(table, delimiter=delimiter, quotechar=quote, lineterminator="\n")
+    has_line_break = False
+    with _open_visible_sheets(file, name, with_results=True) as (sheet, *_):
         for number, cells in enumerate(sheet.rows):
             texts = [_format_cell(cell, (number, index) in formula_positions) for index, cell in enumerate(cells)]
             writer.writerow([*texts, *[""] * (width - len(texts))])
+            has_line_break = has_line_break or any("\n" in text or "\r" in text for text in texts)
+    return has_line_break
 
 
 def list_visible_sheets(path: Path) -> list[str]:
@@ -48,30 +53,29 @@ def list_visible_sheets(path: Path) -> list[str]:
     Raises:
         SourceError: The file has no readable sheet.
     """
-    if path.suffix.lower() not in _SPREADSHEET_SUFFIXES or not path.is_file():
+    if path.suffix.lower() not in SPREADSHEET_SUFFIXES or not path.is_file():
         return []
-    with _open_visible_sheets(path, with_results=True) as sheets:
+    with path.open("rb") as file, _open_visible_sheets(file, str(path), with_results=True) as sheets:
         return [sheet.title for sheet in sheets]
 
 
 @contextmanager
-def _open_visible_sheets(path: Path, *, with_results: bool) -> Iterator[list[Any]]:
+def _open_visible_sheets(file: IO[bytes], name: str, *, with_results: bool) -> Iterator[list[Any]]:
     from openpyxl import load_workbook
 
     try:
         # openpyxl warns about styles and extensions that it would lose when saving.
         with (
             warnings.catch_warnings(action="ignore"),
-            path.open("rb") as file,
             closing(load_workbook(file, read_only=True, data_only=with_results)) as workbook,
         ):
             sheets = [sheet for sheet in workbook.worksheets if sheet.sheet_state == "visible"]
             if not sheets:
-                raise SourceError(f"{path}: the spreadsheet has no visible sheet")
+                raise SourceError(f"{name}: the spreadsheet has no visible sheet")
             sheets[0].reset_dimensions()  # Some programs state a wrong size, which would cut off rows.
             yield sheets
     except (SyntaxError, LookupError, ValueError, TypeError, OverflowError) as error:
-        raise SourceError(f"{path}: the spreadsheet can't be read: {error}") from error
+        raise SourceError(f"{name}: the spreadsheet can't be read: {error}") from error
 
 
 def _format_cell(cell: Any, has_formula: bool) -> str:

@@ -39,6 +39,7 @@ from .csv_layout import (
     make_unique_column_names,
 )
 from .csv_text import read_csv_lines
+from .unpacked import remove_compression_suffix
 
 _SENSOR_LABEL_REGEX: Final = re.compile(
     r"(?i)[#\s]*(?:station|site|sensor|device|logger|meter|location)(?:[ _]?(?:name|id|no\.?|number|code))?\s*[:=]?"
@@ -99,7 +100,7 @@ class StackedTables:
         self._source = source
         head = "".join(islice(self._read_text(), MAX_PREAMBLE_LINES)).encode(errors="surrogateescape")
         layout = detect_checked_layout(
-            head.decode(errors="replace"), source, replace(expected, names=self._names), path.name
+            head.decode(errors="replace"), source, replace(expected, names=self._names), str(path)
         )
         self._source = replace(source, delimiter=layout.delimiter)
         named_columns = {name for name in self._names & set(layout.columns) if not name.startswith("column ")}
@@ -301,7 +302,7 @@ def join_tables(
     """
     targets = []
     for number, file in enumerate(files):
-        name = file.name.removesuffix(".gz")
+        name = remove_compression_suffix(file.name)
         # Files from different folders may have the same name.
         target = folder / name if not (folder / name).exists() else folder / f"{name}-{number}" / name
         target.parent.mkdir(exist_ok=True)

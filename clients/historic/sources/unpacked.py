@@ -1,79 +1,71 @@
-"""Unpacks sources that Spark cannot read directly.
+"""Lists, opens and unpacks the local files of a source. No other module of the import detects how a file is packed.
 
-These are spreadsheets, zip files, gzip files with an uppercase suffix, and Parquet files that are gzipped or whose
-types must be converted. The files are unpacked into a temporary folder that exists for the duration of the run. If a
-mapping reads the column `$title`, the tables of each CSV file are joined there too (`stacked_tables.py`).
+A file's first bytes decide, because browsers unpack downloads and keep their names. There are two ways to the content:
+
+- `open_source_file` decompresses gzip, bzip2 and xz while the caller reads. Spark does the same for gzip and bzip2,
+  but trusts the suffix.
+- `unpack_source` writes everything else into a temporary folder: the members of zip archives, the first sheet of each
+  workbook as CSV, and compressed files that the reader cannot handle. A source has one path, so its other files are
+  copied there too. A source without such files is read in place.
+
+The name of a copy gives the same `$file` as the name of its original, and the copies keep the order of the originals.
 """
 
 from __future__ import annotations
 
 import glob
-import gzip
+import io
 import os
 import re
 import shutil
 import tempfile
 import zlib
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
-from dataclasses import replace
-from pathlib import Path
-from typing import Final
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+from itertools import count
+from pathlib import Path, PurePath
+from typing import Final, cast
 from zipfile import BadZipFile, ZipFile
 
+from triplewire.broker.rdf_files.chunks import open_chunks, read_chunks
+from triplewire.broker.rdf_files.compression import (
+    ZIP_MAGICS,
+    UnreadableFile,
+    compress_by_name,
+    decompress,
+    detect_compression,
+)
+from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
-from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
 
-from .csv_layout import ExpectedColumns, find_columns_used_by_mapping
-from .parquet_files import ParquetSchema, is_parquet_file
-from .spreadsheets import write_sheet_as_csv
-from .stacked_tables import join_tables
+from .origins import FileOrigins
+from .spreadsheets import SPREADSHEET_SUFFIXES, write_sheet_as_csv
 
-_COMPRESSED_FILE_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
+_ARCHIVE_SUFFIXES: Final = (".zip", *SPREADSHEET_SUFFIXES)
+_COMPRESSION_SUFFIXES: Final = (".gz", ".bz2", ".xz")
+_COMPRESSION_SUFFIXES_OF_SPARK: Final = (".gz", ".bz2")
+SUFFIXES_ONLY_FOR_SPARK: Final = (".zst", ".lz4", ".snappy", ".deflate")
+_COLUMNAR_FORMATS: Final = ("parquet", "orc")
 _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
+_EXCEL_LOCK_FILE_PREFIX: Final = "~$"
+_MAGIC_BYTES: Final = 16
+_GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
+_MAX_ARCHIVE_DEPTH: Final = 4
+# zipfile raises a RuntimeError for an encrypted member and for an unknown compression.
+_UNPACKING_ERRORS: Final = (UnreadableFile, BadZipFile, EOFError, zlib.error, OSError, RuntimeError)
 
 
-@contextmanager
-def unpack_sources(mapping: MappingPlan, *, for_spark: bool = False) -> Iterator[MappingPlan]:
-    """Unpack the local sources of a mapping into temporary folders, and yield a copy of the mapping that reads those.
+@dataclass(frozen=True, slots=True)
+class _Content:
+    """An open file or member of an archive, which may be compressed. `place` is the relative path for its copy."""
 
-    `for_spark` also converts the types of Parquet columns that Spark cannot read.
-
-    Raises:
-        SourceError: A source cannot be unpacked.
-    """
-    with ExitStack() as stack:
-
-        def create_folder() -> Path:
-            return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
-
-        def unpack(source: MappingSource) -> MappingSource:
-            expected = find_columns_used_by_mapping(mapping, source.name)
-            has_titles = source.format == "csv" and TITLE_FIELD in expected.names
-            if has_titles and source.uses_spark_reader:
-                raise SourceError(f"{source.name}: {TITLE_FIELD} needs a source without `options`")
-            if not is_local_path(source.path):
-                return source
-            path = to_local_path(source.path)
-            if has_packed_suffix(path.name) and path.is_file():
-                source = _unpack_source(source, path, create_folder() / path.name)
-            if source.format == "parquet" and not source.uses_spark_reader:
-                source = _convert_parquet_files(source, create_folder, _is_gzipped_parquet, _gunzip)
-                if for_spark:
-                    schema = ParquetSchema(filter(is_parquet_file, list_local_files(source.path)))
-                    source = _convert_parquet_files(source, create_folder, schema.needs_rewriting, schema.rewrite)
-            return _join_source_tables(source, expected, create_folder()) if has_titles else source
-
-        yield replace(mapping, sources=tuple(map(unpack, mapping.sources)))
-
-
-def _join_source_tables(source: MappingSource, expected: ExpectedColumns, folder: Path) -> MappingSource:
-    files = list_local_files(source.path)
-    if not files:
-        raise SourceError(f"{source.path}: no local file with content was found")
-    join_tables(files, source, expected, folder)
-    return replace(source, path=str(folder), encoding="UTF-8")
+    stream: io.BufferedReader
+    original: str
+    place: PurePath
+    is_workbook: bool = False
 
 
 def list_local_files(path: str) -> list[Path]:
@@ -90,45 +82,6 @@ def list_local_files(path: str) -> list[Path]:
     return files
 
 
-def _convert_parquet_files(
-    source: MappingSource,
-    create_folder: Callable[[], Path],
-    needs_conversion: Callable[[Path], bool],
-    convert: Callable[[Path, Path], None],
-) -> MappingSource:
-    """Return a source that reads a converted copy of the files, in the same subfolders, if any file needs that."""
-    path = to_local_path(source.path)
-    files = list_local_files(source.path)
-    converted_files = set(filter(needs_conversion, files))
-    if not converted_files:
-        return source
-    folder = create_folder()
-    root = path if path.is_dir() else Path(os.path.commonpath([file.parent for file in files]))
-    for file in files:
-        name = file.relative_to(root)
-        # The matches of a glob can be in different folders, which Spark would take for partitions or skip.
-        subfolder = name.parent if all("=" in part for part in name.parent.parts) or path.is_dir() else Path()
-        target = folder / subfolder / name.name.removesuffix(".gz")
-        if target.exists():
-            raise SourceError(f"{source.name} has two files named {target.name}: import them separately")
-        target.parent.mkdir(parents=True, exist_ok=True)
-        try:
-            (convert if file in converted_files else shutil.copyfile)(file, target)
-        except (OSError, EOFError, zlib.error) as error:
-            raise SourceError(f"{file} can't be unpacked: {error}") from error
-    return replace(source, path=str(folder))
-
-
-def _is_gzipped_parquet(file: Path) -> bool:
-    """Return whether a whole file is gzipped. Writers also name a file .gz if only its columns are compressed."""
-    return file.suffix == ".gz" and not is_parquet_file(file)
-
-
-def _gunzip(file: Path, target: Path) -> None:
-    with gzip.open(file) as packed, target.open("wb") as out:
-        shutil.copyfileobj(packed, out)
-
-
 def list_visible_files(folder: Path) -> list[Path]:
     """Return the non-empty files that Spark reads in a folder."""
     return [
@@ -140,30 +93,327 @@ def list_visible_files(folder: Path) -> list[Path]:
     ]
 
 
+def remove_compression_suffix(name: str) -> str:
+    """Return a file name or a path without `.gz`, `.bz2` or `.xz`."""
+    stem, dot, suffix = name.rpartition(".")
+    return stem if dot + suffix.lower() in _COMPRESSION_SUFFIXES else name
+
+
+def build_file_name_cell(file: PurePath) -> str:
+    """Return the value of the column `$file` for the rows of a file."""
+    return PurePath(remove_compression_suffix(file.name)).stem
+
+
 def has_packed_suffix(path: str) -> bool:
-    """Return whether a file is packed in a way that Spark cannot read. Spark itself handles a lowercase .gz."""
-    return path.lower().endswith(_COMPRESSED_FILE_SUFFIXES) and not path.endswith(".gz")
+    """Return whether a name says that a file is packed in a way that Spark cannot read."""
+    is_packed = path.lower().endswith(_ARCHIVE_SUFFIXES + _COMPRESSION_SUFFIXES)
+    return is_packed and not path.endswith(_COMPRESSION_SUFFIXES_OF_SPARK)
 
 
-def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSource:
-    folder.mkdir()
+def read_content_heads(path: Path, max_count: int, size: int) -> list[tuple[str, bytes]]:
+    """Return the name and the first decompressed bytes of the first files at a path, or of their members.
+
+    The head of a workbook is empty.
+
+    Raises:
+        SourceError: A file cannot be read.
+    """
+    heads: list[tuple[str, bytes]] = []
+    with _translate_errors(str(path)):
+        for file in list_local_files(str(path)):
+            with closing(_read_contents(file, str(file), PurePath(file.name))) as contents:
+                for content in contents:
+                    head = b"" if content.is_workbook else _open_content(content.stream).read(size)
+                    heads.append((remove_compression_suffix(content.place.name), head))
+                    if len(heads) == max_count:
+                        return heads
+    return heads
+
+
+def read_stored_sample(file: Path, size: int) -> bytes | None:
+    """Return what the first `size` stored bytes of a file decompress to, or None unless it is plain or gzip.
+
+    The other formats decompress only whole blocks.
+
+    Raises:
+        SourceError: The file cannot be read.
+    """
+    with _translate_errors(str(file)), file.open("rb") as stream:
+        head = stream.read(size)
+        compression = detect_compression(head)
+        if compression == ".gz":
+            return zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(head)
+    is_packed = compression or _is_archive(file.name, head) or file.suffix in SUFFIXES_ONLY_FOR_SPARK
+    return None if is_packed else head
+
+
+def has_compressed_suffix(name: str) -> bool:
+    """Return whether a name says that a file is an archive, a workbook or compressed in any way."""
+    return name.lower().endswith(_ARCHIVE_SUFFIXES + _COMPRESSION_SUFFIXES + SUFFIXES_ONLY_FOR_SPARK)
+
+
+def _open_content(stream: io.BufferedReader) -> io.BufferedReader:
+    """Return a stream that decompresses another, or that same stream if it is not compressed.
+
+    Raises:
+        UnreadableFile: The data is damaged or unsupported. Reading from the result can raise this too.
+    """
+    if not detect_compression(stream.peek(_MAGIC_BYTES)):
+        return stream
+    return cast("io.BufferedReader", open_chunks(decompress(read_chunks(stream))))
+
+
+@contextmanager
+def open_source_file(file: Path) -> Iterator[tuple[io.BufferedReader, Callable[[], int]]]:
+    """Yield the decompressed content of a file, and a function that returns how many stored bytes have been read.
+
+    Raises:
+        SourceError: The file cannot be read, at once or within the block.
+    """
     try:
-        if path.suffix.lower() == ".gz":
-            _gunzip(path, folder / path.stem)
-            return replace(source, path=str(folder))
-        with ZipFile(path) as archive:
-            if _XLSX_WORKBOOK_MEMBER in archive.namelist():
-                with (folder / f"{path.stem}.csv").open("w", encoding="utf-8", newline="") as table:
-                    write_sheet_as_csv(path, table)
-                csv_source = replace(source, delimiter=",", quote='"', encoding="UTF-8", multiline=True)
-                return replace(csv_source, format="csv", path=str(folder))
-            for number, member in enumerate(archive.infolist()):
-                name = Path(member.filename).name
-                if not member.is_dir() and not name.startswith((".", "_")) and "__MACOSX" not in member.filename:
-                    # The folder structure is flattened, so two members may have the same name.
-                    target = folder / (name if not (folder / name).exists() else f"{number}-{name}")
-                    with archive.open(member) as packed, target.open("wb") as out:
-                        shutil.copyfileobj(packed, out)
-    except (BadZipFile, gzip.BadGzipFile, EOFError, zlib.error, OSError, RuntimeError, NotImplementedError) as error:
-        raise SourceError(f"{path} can't be unpacked: {error}") from error
-    return replace(source, path=str(folder))
+        with file.open("rb") as stored:
+            yield _open_content(stored), stored.tell
+    except (OSError, UnreadableFile) as error:
+        raise SourceError(f"{file} can't be read: {error}") from error
+
+
+def decode_content(content: io.BufferedReader, encoding: str, errors: str) -> io.TextIOWrapper:
+    """Return the text of a stream, without a byte order mark. Content in UTF-16 overrides `encoding`.
+
+    Raises:
+        LookupError: The encoding is unknown.
+    """
+    detected_encoding, bom_length = detect_encoding(content.peek(_MAGIC_BYTES))
+    content.read(bom_length)
+    return io.TextIOWrapper(content, encoding if detected_encoding == "utf-8" else detected_encoding, errors, "")
+
+
+@contextmanager
+def open_unpacked_files(path: Path, format_: str) -> Iterator[tuple[MappingSource, tuple[Path, ...]]]:
+    """Unpack a file, a folder or a glob for a draft, and yield the source and its files.
+
+    Raises:
+        SourceError: There is no file with content, or a file cannot be unpacked.
+    """
+    with unpack_source(MappingSource(path.name, str(path), format_)) as source:
+        files = tuple(list_local_files(source.path))
+        if not files:
+            raise SourceError(f"{path}: there is no file or sheet with content")
+        yield source, files
+
+
+@contextmanager
+def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
+    """Apply `unpack_source` to each source of a mapping."""
+    with ExitStack() as stack:
+        yield replace(mapping, sources=tuple(stack.enter_context(unpack_source(each)) for each in mapping.sources))
+
+
+@contextmanager
+def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator[MappingSource]:
+    """Yield a source whose files `open_source_file` can read, or Spark if `for_spark` is set.
+
+    The copies end with the block. An error that the block raises names the user's files in place of the copies.
+
+    Raises:
+        SourceError: A file cannot be unpacked.
+    """
+    files = _list_unpackable_files(source)
+    if not any(_needs_unpacking(file, source, for_spark=for_spark) for file in files):
+        yield source
+        return
+    with tempfile.TemporaryDirectory(prefix="triplewire-") as folder_name:
+        folder = Path(folder_name)
+        originals: dict[Path, str] = {}
+        workbooks = set()
+        for file, place in plan_copies(source, files).items():
+            original = source.origins.find_original(file)
+            # Spark skips subfolders of these formats. The IRIs of blank nodes depend on the paths of RDF files.
+            is_flat = len(files) == 1 or source.format in _COLUMNAR_FORMATS
+            for content in _read_contents(file, original, place, is_flat=is_flat):
+                with _translate_errors(content.original):
+                    target = _write_copy(content, source, folder, for_spark=for_spark)
+                originals[target] = content.original
+                if content.is_workbook:
+                    workbooks.add(target)
+        source = redirect_source(source, folder, originals)
+        with source.origins.restore_names_in_errors():
+            yield _convert_workbooks(source, workbooks, originals.keys() - workbooks) if workbooks else source
+
+
+def redirect_source(source: MappingSource, folder: Path, originals: Mapping[Path, str]) -> MappingSource:
+    """Return a source that reads the copies in a temporary folder. `originals` has the origin of each copy."""
+    names = {copy.relative_to(folder).as_posix(): original for copy, original in originals.items()}
+    origins = FileOrigins(str(folder), source.origins.source_path or source.path, names)
+    return replace(source, path=str(folder), origins=origins)
+
+
+def plan_copies(source: MappingSource, files: Sequence[Path]) -> dict[Path, PurePath]:
+    """Return for each file of a source the relative path of a copy, in the same subfolders as far as Spark allows."""
+    path = to_local_path(source.path)
+    root = path.absolute() if path.is_dir() else Path(os.path.commonpath([_normalize(file).parent for file in files]))
+    places = {}
+    for file in files:
+        *subfolders, name = (file.absolute() if path.is_dir() else _normalize(file)).relative_to(root).parts
+        # The matches of a glob can be in different folders, which Spark would take for partitions or skip.
+        if source.format in _COLUMNAR_FORMATS and not path.is_dir() and not all("=" in part for part in subfolders):
+            subfolders = []
+        places[file] = PurePath(*map(_make_visible, subfolders), name)
+    return places
+
+
+def _read_contents(file: Path, original: str, place: PurePath, *, is_flat: bool = False) -> Generator[_Content]:
+    """Yield a file, or if it is a zip archive, its members and those of the archives within it.
+
+    Each stream is closed when the next is requested. The members are placed in a folder with the name of their archive,
+    or if `is_flat` is set, where the archive would be.
+
+    Raises:
+        SourceError: The file cannot be read, or an archive is damaged.
+    """
+    with _translate_errors(original), file.open("rb") as stream:
+        yield from _expand(_Content(stream, original, place), 0, is_flat=is_flat)
+
+
+def _expand(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Content]:
+    if content.place.name.startswith(_EXCEL_LOCK_FILE_PREFIX):
+        return
+    if not _is_archive(content.place.name, content.stream.peek(_MAGIC_BYTES)):
+        yield content
+        return
+    if depth == _MAX_ARCHIVE_DEPTH:
+        raise SourceError(f"{content.original} is nested in {depth} archives: unpack the outer ones first")
+    with _translate_errors(content.original), ExitStack() as stack:
+        if depth:  # An archive is read out of order, and each seek in a member would decompress it again.
+            spooled = stack.enter_context(tempfile.TemporaryFile(buffering=0))
+            shutil.copyfileobj(content.stream, spooled)
+            content = replace(content, stream=io.BufferedReader(spooled))
+        archive = stack.enter_context(ZipFile(content.stream))
+        if _XLSX_WORKBOOK_MEMBER in archive.namelist():
+            content.stream.seek(0)
+            yield replace(content, is_workbook=True)
+            return
+        folder = content.place.parent if is_flat else content.place.with_name(_make_visible(content.place.name))
+        names = set()
+        for number, member in enumerate(archive.infolist()):
+            name = PurePath(member.filename).name
+            if member.is_dir() or name[:1] in ("", ".", "_") or "__MACOSX" in member.filename:
+                continue
+            if name in names:  # The folders of an archive are flattened.
+                name = f"{number}-{name}"
+            names.add(name)
+            if member.file_size:
+                with io.BufferedReader(cast("io.RawIOBase", archive.open(member))) as stream:
+                    inner = _Content(stream, f"{content.original}/{member.filename}", folder / name)
+                    yield from _expand(inner, depth + 1, is_flat=is_flat)
+
+
+def _list_unpackable_files(source: MappingSource) -> list[Path]:
+    if not is_local_path(source.path):
+        return []
+    if source.uses_spark_reader or source.format == "journal":
+        # The path may name a table, or a folder whose layout only the reader knows.
+        path = to_local_path(source.path)
+        return [path] if has_packed_suffix(path.name) and path.is_file() else []
+    return list_local_files(source.path)
+
+
+def _needs_unpacking(file: Path, source: MappingSource, *, for_spark: bool) -> bool:
+    with _translate_errors(str(file)):
+        magic = _read_magic(file)
+    return _is_archive(file.name, magic) or _needs_decompression(file.name, magic, source, for_spark=for_spark)
+
+
+def _needs_decompression(name: str, magic: bytes, source: MappingSource, *, for_spark: bool) -> bool:
+    """Return whether the reader would fail on a file as it is stored and named."""
+    compression = detect_compression(magic)
+    if source.format in _COLUMNAR_FORMATS:
+        return bool(compression)  # Writers also name a file .gz if only its columns are compressed.
+    if not for_spark:
+        return False
+    suffix = PurePath(name).suffix
+    if suffix.lower() in _COMPRESSION_SUFFIXES:
+        return suffix != compression or suffix not in _COMPRESSION_SUFFIXES_OF_SPARK
+    return bool(compression)
+
+
+def _is_archive(name: str, magic: bytes) -> bool:
+    return magic.startswith(ZIP_MAGICS) or name.lower().endswith(_ARCHIVE_SUFFIXES)
+
+
+def _read_magic(file: Path) -> bytes:
+    with file.open("rb", buffering=0) as stream:
+        return stream.read(_MAGIC_BYTES)
+
+
+def _write_copy(content: _Content, source: MappingSource, folder: Path, *, for_spark: bool) -> Path:
+    """Copy a content into the folder, and return the new file. A workbook gets the name of its future CSV file."""
+    stream = content.stream
+    name = content.place.name
+    if content.is_workbook:
+        name = f"{content.place.stem}.csv"
+    elif _needs_decompression(name, stream.peek(_MAGIC_BYTES), source, for_spark=for_spark):
+        stream = _open_content(stream)
+        name = remove_compression_suffix(name)
+    if name != _make_visible(name):
+        raise SourceError(f"{content.original}: a name that starts with {name[0]!r} is hidden: rename the file")
+    target = folder / content.place.with_name(name)
+    if target.exists() and source.format in _COLUMNAR_FORMATS:
+        raise SourceError(f"{source.name} has two files named {name}: import them separately")
+    numbers = count(2)
+    while target.exists():  # `may.csv` and `may.xlsx` must both keep their `$file`.
+        target = folder / content.place.parent / f"{name}-{next(numbers)}" / name
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with target.open("wb") as copy:
+        shutil.copyfileobj(stream, copy)
+    return target
+
+
+def _convert_workbooks(source: MappingSource, workbooks: set[Path], other_files: set[Path]) -> MappingSource:
+    """Replace the copies of workbooks with CSV, and return the source with a dialect that fits all its files."""
+    if not other_files:
+        source = replace(source, format="csv", delimiter=",", quote='"', encoding="UTF-8", multiline=True)
+    elif source.format != "csv":
+        raise SourceError(f"{min(workbooks)} is a workbook, but the other files are read as {source.format}")
+    delimiter = source.delimiter if len(source.delimiter) == 1 else ","
+    is_multiline = source.multiline
+    for file in sorted(workbooks):
+        with _translate_errors(str(file)):
+            workbook = io.BytesIO(file.read_bytes())
+            with file.open("w", encoding="utf-8", newline="") as table:
+                is_multiline |= write_sheet_as_csv(workbook, str(file), table, delimiter, source.quote or '"')
+    if source.encoding.upper().replace("-", "") != "UTF8":  # That encoding may lack characters of the workbooks.
+        for file in sorted(other_files):
+            _convert_to_utf_8(file, source.encoding)
+    return replace(source, encoding="UTF-8", multiline=is_multiline)
+
+
+def _convert_to_utf_8(file: Path, encoding: str) -> None:
+    """Rewrite a text file. Bytes that are invalid in `encoding` stay, so that their rows are rejected."""
+    converted = file.with_name(f".{file.name}")
+    try:
+        with open_source_file(file) as (content, _), converted.open("wb") as copy:
+            text = decode_content(content, encoding, "surrogateescape")
+            with compress_by_name(copy, file.name) as output:  # Spark trusts the suffix.
+                output.writelines(line.encode(errors="surrogateescape") for line in text)
+    except (LookupError, UnicodeError) as error:
+        raise SourceError(f"{file} can't be read: {error}") from error
+    converted.replace(file)
+
+
+def _normalize(file: Path) -> Path:
+    """Return an absolute path without `..`, and keep symbolic links, whose names give `$file`."""
+    return Path(os.path.normpath(file.absolute()))
+
+
+def _make_visible(name: str) -> str:
+    """Return a name that Spark does not skip."""
+    return f"x{name}" if name.startswith((".", "_")) else name
+
+
+@contextmanager
+def _translate_errors(name: str) -> Iterator[None]:
+    try:
+        yield
+    except _UNPACKING_ERRORS as error:
+        raise SourceError(f"{name} can't be unpacked: {error}") from error
