@@ -39,6 +39,7 @@ from .common import (
 )
 from .export_content import ExportContent
 from .export_sources import Selection, download_quads, has_journal, read_directory
+from .format_choice import FormatChoice
 from .help import SectionedCommand, format_examples
 
 _STANDARD_OUTPUT_NAMES = (Path("-"), Path("/dev/stdout"))
@@ -68,7 +69,7 @@ _STANDARD_OUTPUT_NAMES = (Path("-"), Path("/dev/stdout"))
 @click.option(
     "--format",
     "format_name",
-    type=click.Choice(list(RDF_FORMATS)),
+    type=FormatChoice(list(RDF_FORMATS)),
     help="The format.  [by FILE's extension, or nquads]",
 )
 @click.argument("file", default="-", type=click.Path(dir_okay=False, allow_dash=True, path_type=Path))

@@ -27,6 +27,7 @@ from triplewire.clients.sparql import SparqlClient
 from triplewire.jsap.lexical import to_lexical_form
 
 from .common import CredentialAndTlsOptions, DurationParam, broker_options, is_terminal
+from .format_choice import FormatChoice
 from .help import SectionedCommand, format_examples
 from .point_edits import EditOptions, edit_options
 from .point_keys import KeyExpander, parse_keys
@@ -108,7 +109,7 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
 @click.option("--combine", type=click.Choice(COMBINATIONS), help="Combine the aggregates of keys with the same labels.")
 @click.option("--order", type=click.Choice(["key", "time"]), help="What to sort the rows by first.  [key]")
 @click.option("--timezone", metavar="NAME", help="The zone in which days start, and of times without an offset.  [UTC]")
-@click.option("--format", "format_", type=click.Choice(list(_FORMATS)), help="Format of the results.")
+@click.option("--format", "format_", type=FormatChoice(list(_FORMATS)), help="Format of the results.")
 @click.option(
     "--local-times", is_flag=True, help="Write times with the offset of --timezone, as the table always does."
 )

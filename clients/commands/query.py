@@ -33,6 +33,7 @@ from .common import (
     read_sparql,
     sparql_arguments,
 )
+from .format_choice import FormatChoice
 from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .operations import BrokerUpdate, ProfileEntry, SparqlText, operation_options, override_query_dataset
@@ -53,6 +54,8 @@ RESULT_FORMATS = {
 # For pipes: TSV for rows, N-Triples for graphs.
 PIPED_OUTPUT_ACCEPT_HEADER = f"{media.TSV_RESULTS_FORMAT.media_type}, {media.N_TRIPLES.media_type};q=0.9"
 _FULL_EVALUATION_EXPLAIN_PREFIX = "full: "  # Starts the explanation of a query that needs full evaluation.
+_MIN_TABLE_WIDTH = 40
+_MIN_COLUMN_WIDTH = 5  # a border, the padding, and one wide character
 
 
 @click.command(
@@ -64,7 +67,7 @@ _FULL_EVALUATION_EXPLAIN_PREFIX = "full: "  # Starts the explanation of a query 
 )
 @broker_options(BROKER_OR_ENDPOINT_HELP)
 @operation_options("query")
-@click.option("--format", "format_", type=click.Choice(list(RESULT_FORMATS)), help="Format of the results.")
+@click.option("--format", "format_", type=FormatChoice(list(RESULT_FORMATS)), help="Format of the results.")
 @query_dataset_options
 def query(  # noqa: PLR0917 - one for each option
     url: str,
@@ -109,15 +112,17 @@ def _print_results(results: QueryResults, prefixes: TermFormatter) -> None:
 
 
 def print_table(names: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print rows of text as a table that fits the terminal, and their number."""
+    """Print rows of text as a table that fits the terminal, and their number. Long cells take several lines."""
     from rich.console import Console
-    from rich.table import Table
+    from rich.table import Column, Table
     from rich.text import Text
 
-    table = Table(*names)
+    table = Table(*(Column(name, overflow="fold") for name in names))
     for row in rows:
         table.add_row(*map(Text, row))
-    console = Console(width=max(shutil.get_terminal_size().columns, 40))
+    # Rich would leave out the content of columns for which there is no room.
+    min_width = max(_MIN_TABLE_WIDTH, _MIN_COLUMN_WIDTH * len(names) + 1)
+    console = Console(width=max(shutil.get_terminal_size().columns, min_width))
     console.print(table)
     console.print(f"{len(rows)} row{'' if len(rows) == 1 else 's'}")
 

@@ -38,6 +38,7 @@ from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions, broker_options
+from .format_choice import FormatChoice
 from .graph_options import GraphResolver
 from .help import SectionedCommand, format_examples
 from .load import load_into_directory
@@ -74,7 +75,7 @@ _EXISTING_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 @click.option(
     "--format",
     "format_",
-    type=click.Choice(["text", "turtle", "ntriples"]),
+    type=FormatChoice(["text", "turtle", "ntriples"]),
     default="text",
     show_default=True,
     help="Format of the report.",

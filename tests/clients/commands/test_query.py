@@ -52,6 +52,21 @@ def test_select_prints_a_table_on_a_terminal(data, terminal, capsys):
     assert "2 rows" in out
 
 
+def test_table_folds_a_long_term_instead_of_cutting_it(data, terminal, capsys):
+    iri = f"<http://rivers.example/{'stations/' * 20}G1>"
+    assert query(data, f"SELECT ({iri} AS ?s) {{}}") == 0
+
+    lines = capsys.readouterr().out.splitlines()
+    assert iri in "".join(line.strip("│| ") for line in lines)
+    assert max(map(len, lines)) <= 60
+
+
+def test_table_with_more_columns_than_fit_loses_no_cell(terminal, capsys):
+    cli_query.print_table(["name"] * 30, [["xxxxxx"] * 30])
+
+    assert capsys.readouterr().out.count("x") == 6 * 30
+
+
 def test_construct_prints_a_table_on_a_terminal(data, terminal, capsys):
     assert query(data, "CONSTRUCT WHERE { ?s ?p 1 }") == 0
 
