@@ -70,6 +70,23 @@ def skip_invalid_statements(
     return opener.replace_content(file, chunks), RdfFormat.N_QUADS
 
 
+def can_skip_first_error(file: RdfFile, format_: RdfFormat) -> bool:
+    """Return whether `skip_invalid_statements` would get past the first syntax error of a file."""
+    if format_ in LINE_FORMATS:
+        return True
+    if format_ in JSON_LD_FORMATS:
+        return False
+    skipped: list[InvalidStatement] = []
+    try:
+        _has_errors(file, format_)
+        for _ in _select_valid_quads(file, format_, skipped.append):
+            if skipped:
+                break
+    except (SyntaxError, UnreadableFile, MemoryError):
+        return bool(skipped)
+    return True
+
+
 def _select_valid_lines(
     file: RdfFile, format_: RdfFormat, report: Callable[[InvalidStatement], None]
 ) -> Iterator[bytes]:

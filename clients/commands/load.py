@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
@@ -17,8 +17,11 @@ from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import BrokerRefused, ClientError, MalformedRequest
 from triplewire.broker.model import Term
 from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
+from triplewire.broker.rdf_files.prefixes import read_prefixes
+from triplewire.broker.rdf_files.relative_iris import find_base_warnings
 from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.broker.wire.parse_errors import describe_parse_error
+from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
@@ -33,10 +36,12 @@ from .common import (
     warn_of_expired_times,
 )
 from .dump_files import may_be_dump, read_asserted_quads
+from .format_choice import FormatChoice
 from .graph_options import resolve_graph_option
 from .help import SectionedCommand, format_examples
 from .literal_warnings import find_literal_warnings
 from .load_files import READ_ERRORS, FilePreparer, suggest_skipping
+from .load_prefixes import print_missing_prefixes
 from .sparql_client import create_client
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
@@ -55,6 +60,12 @@ def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[
             raise click.BadParameter(f"{value!r} is not URL=FILE with an existing file")
         files_by_url[url] = Path(name)
     return files_by_url
+
+
+def _check_base_option(_: click.Context, __: click.Parameter, iri: str | None) -> str | None:
+    if iri is not None and not is_absolute_iri(iri):
+        raise click.BadParameter(f"{iri!r} is not an absolute IRI, such as http://example.org/")
+    return iri
 
 
 @click.command(
@@ -78,6 +89,13 @@ def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[
 )
 @click.option("--graph", metavar="IRI", help="Put triples that name no graph into this one, not the default graph.")
 @click.option(
+    "--base",
+    "base_iri",
+    metavar="IRI",
+    callback=_check_base_option,
+    help="Base of the relative IRIs in a file that sets no base itself.  [the file's location]",
+)
+@click.option(
     "--batch-bytes",
     default=DEFAULT_BATCH_BYTES,
     show_default=True,
@@ -87,7 +105,7 @@ def _parse_context_options(_: click.Context, __: click.Parameter, values: tuple[
 @click.option(
     "--format",
     "format_",
-    type=click.Choice(list(RDF_FORMATS)),
+    type=FormatChoice(list(RDF_FORMATS)),
     help="Format of all files.  [by extension or content]",
 )
 @click.option(
@@ -117,6 +135,7 @@ def load(  # noqa: PLR0917 - one for each option
     files: tuple[Path, ...],
     access: CredentialAndTlsOptions,
     *,
+    base_iri: str | None,
     skip_invalid: bool,
     context_files: dict[str, Path],
 ) -> None:
@@ -135,13 +154,18 @@ def load(  # noqa: PLR0917 - one for each option
     For CSV, plain JSON and other data that is not RDF, use `triplewire import`: such a file is an error here. A file
     with only prefixes or comments gets a warning, and so do decimals that are too long to compare, and datatypes that
     the store changes, such as xsd:int.
+
+    A broker does not keep the prefixes of a file. The command prints those that it lacks, as lines for its settings.
     """
-    with closing(FilePreparer(format_, context_files, skip_invalid=skip_invalid)) as preparer:
+    with closing(FilePreparer(format_, context_files, skip_invalid=skip_invalid, base_iri=base_iri)) as preparer:
         formats = preparer.prepare(files)
         url, access, data = choose_load_target(url, access, data, engine)
         graph = resolve_graph_option(graph, url if data is None else None, access)
         if data is not None and graph is not None and not is_absolute_iri(graph):
             raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
+        if base_iri is None:
+            for warning in find_base_warnings(preparer.source_formats):
+                print(f"warning: {escape_control_characters(warning)}; --base sets another", file=sys.stderr)
         with _progress_bar(formats) as advance:
             if data is not None:
                 quad_count = load_into_directory(formats, data, engine, graph, advance)
@@ -153,6 +177,11 @@ def load(  # noqa: PLR0917 - one for each option
             print(f"{format_count(preparer.skipped_count, 'invalid statement')} skipped", file=sys.stderr)
         for warning in find_literal_warnings(formats):
             print(f"warning: {warning}", file=sys.stderr)
+        prefixes: dict[str, str] = {}
+        for file, source_format in preparer.source_formats.items():
+            prefixes |= read_prefixes(file, source_format)
+    with create_client(url, access) if data is None else nullcontext() as prefix_client:
+        print_missing_prefixes(prefixes, prefix_client)
 
 
 def _load_into_broker(
@@ -173,7 +202,7 @@ def _load_into_broker(
         except (*READ_ERRORS, BlankGraphNameError) as error:
             raise click.ClickException(
                 f"{file.name}: {describe_parse_error(error)}; {loaded} triples were loaded before"
-                + suggest_skipping(error, format_)
+                + suggest_skipping(error, file, format_)
             ) from error
         except (KeyboardInterrupt, ClientError) as error:
             doubtful = f", and perhaps the next {batch.triple_count}" if may_be_applied(error) else ""
@@ -235,7 +264,7 @@ def load_into_directory(
                 with file.open(advance) as source:
                     loader.load(source, format_, file.base_iri, graph, may_have_markers=may_have_markers)
             except READ_ERRORS as error:
-                reason = describe_parse_error(error) + suggest_skipping(error, format_)
+                reason = describe_parse_error(error) + suggest_skipping(error, file, format_)
                 raise click.ClickException(f"{file.name}: {reason}") from error
         return loader.quad_count
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -14,7 +15,12 @@ from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile, RdfFileOpener, Unr
 from triplewire.broker.rdf_files.compression import remove_compression_extension
 from triplewire.broker.rdf_files.contexts import LocalContexts
 from triplewire.broker.rdf_files.formats import SUPPORTED_EXTENSIONS, has_triples, is_plain_json_file
-from triplewire.broker.rdf_files.skipping import LINE_FORMATS, InvalidStatement, skip_invalid_statements
+from triplewire.broker.rdf_files.skipping import (
+    LINE_FORMATS,
+    InvalidStatement,
+    can_skip_first_error,
+    skip_invalid_statements,
+)
 from triplewire.broker.wire.linked_contexts import ContextError
 from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.broker.wire.plain_json import JSON_LD_FORMATS, NO_RDF_IN_JSON
@@ -34,8 +40,10 @@ class FilePreparer:
         format_name: The format of all files, or None to detect each file's format.
         context_files: The local copies of JSON-LD contexts, by their URLs.
         skip_invalid: Whether to leave out invalid statements, and list each on standard error.
+        base_iri: The base of relative IRIs in a file that sets none, or None for the file's location.
 
     Attributes:
+        source_formats: The documents with their formats, before skipping turned any into N-Quads.
         skipped_count: The number of statements that were left out.
     """
 
@@ -45,10 +53,13 @@ class FilePreparer:
         context_files: Mapping[str, Path] | None = None,
         *,
         skip_invalid: bool = False,
+        base_iri: str | None = None,
     ) -> None:
+        self.source_formats: dict[RdfFile, RdfFormat] = {}
         self.skipped_count = 0
         self._format = None if format_name is None else RDF_FORMATS[format_name]
         self._skip_invalid = skip_invalid
+        self._base_iri = base_iri
         self._opener = RdfFileOpener(_warn)
         self._contexts = LocalContexts(self._opener, context_files or {}, _CONTEXT_REMEDY)
 
@@ -86,6 +97,10 @@ class FilePreparer:
         original = file
         if format_ in JSON_LD_FORMATS:
             file = self._contexts.inline(file)
+        # Only now, because a relative link to a context must still find the file beside this one.
+        if self._base_iri is not None:
+            file = replace(file, base_iri=self._base_iri)
+        self.source_formats[file] = format_
         if self._skip_invalid:
             file, format_ = self._skip_invalid_statements(file, format_)
         if not (finds_triples := has_triples(file, format_)):
@@ -124,9 +139,9 @@ class FilePreparer:
         self._opener.close()
 
 
-def suggest_skipping(error: Exception, format_: RdfFormat) -> str:
+def suggest_skipping(error: Exception, file: RdfFile, format_: RdfFormat) -> str:
     """Return a sentence about `--skip-invalid` to append to the message of an error, or "" if it cannot help."""
-    if not isinstance(error, SyntaxError) or format_ in JSON_LD_FORMATS:
+    if not isinstance(error, SyntaxError) or not can_skip_first_error(file, format_):
         return ""
     statements = "invalid lines" if format_ in LINE_FORMATS else "triples with an invalid IRI or language tag"
     return f". `triplewire load --skip-invalid` leaves out {statements}, and lists them"

@@ -74,3 +74,41 @@ def test_contexts_come_from_neighboring_files_archives_and_the_option(fake, tmp_
     assert len(fake.store) == 0
     assert load(fake, *files, "--context", f"{url}={tmp_path / 'context.jsonld'}") == 0
     assert fake.store.query("ASK { <a:s> <a:p> 'near', 'far', 'zipped' }")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_skippable"),
+    [
+        ("<a:s> <a:p> <http://e/#a]> .", True),
+        ("<a:s> <a:p> 'a'@toolongalanguage .", True),
+        ("<a:s> <a:p> .", False),
+        ("<a:s> <a:p> ex:o .", False),
+        ("<a:s> <a:p <a:o> .", False),
+        ("<a:s> <a:p> 'a .\n<a:s> <a:p> 'b' .", False),
+    ],
+)
+def test_skipping_is_suggested_only_if_it_helps(fake, tmp_path, capsys, text, is_skippable):
+    (tmp_path / "a.ttl").write_text(f"<a:s> <a:p> 1 .\n{text}\n")
+    assert load(fake, tmp_path / "a.ttl") == 1
+    assert ("--skip-invalid" in capsys.readouterr().err) == is_skippable
+    assert (load(fake, tmp_path / "a.ttl", "--skip-invalid") == 0) == is_skippable
+
+
+def test_location_as_base_gets_a_warning_even_if_statements_are_skipped(fake, tmp_path, capsys):
+    (tmp_path / "a.ttl").write_text("<a:s> <a:p> <http://e/#a]> . <1> <a:p> 1 .")
+    assert load(fake, tmp_path / "a.ttl", "--skip-invalid") == 0
+    assert "--base" in capsys.readouterr().err
+    assert fake.store.query(f"ASK {{ <{(tmp_path / '1').as_uri()}> <a:p> 1 }}")
+
+
+def test_base_option_applies_to_files_without_a_base_and_not_to_links_to_contexts(fake, tmp_path, capsys):
+    (tmp_path / "a.ttl").write_text("<1> <a:p> 1 .")
+    (tmp_path / "b.ttl").write_text("@base <http://own/> . <2> <a:p> 2 .")
+    (tmp_path / "c.jsonld").write_text(json.dumps({"@context": "context.jsonld", "@id": "3", "p": 3}))
+    (tmp_path / "context.jsonld").write_text(CONTEXT)
+    files = [tmp_path / name for name in ("a.ttl", "b.ttl", "c.jsonld")]
+    assert load(fake, *files, "--base", "no base") == 2
+    capsys.readouterr()
+    assert load(fake, *files, "--base", "http://e/") == 0
+    assert "warning" not in capsys.readouterr().err
+    assert {quad.subject.value for quad in fake.store} == {"http://e/1", "http://own/2", "http://e/3"}
