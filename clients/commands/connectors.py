@@ -17,12 +17,14 @@ from triplewire.clients.protocol.flows import HttpRequestStep
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
-from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions, broker_options, format_count
+from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions, broker_options, format_count, is_terminal
 from .help import SectionedCommand, format_examples
 
 C = TypeVar("C", bound="Callable[..., object]")
 
 _NUMBERS_PATTERN = re.compile(r"([0-9]{1,18})(?:-([0-9]{1,18}))?")
+_MAX_SHOWN_CHARS = 300
+_MAX_SHOWN_ELEMENTS = 10
 
 
 @click.group()
@@ -61,10 +63,29 @@ def list_messages(name: str, numbers: list[dict[str, int]], url: str, access: Cr
     """Print the messages that an input has set aside, oldest first, as lines of JSON.
 
     NUMBERS select messages, as in `7 10-25`. The default is all.
+
+    A terminal shows only the start of a long body. A pipe or file gets the whole messages.
     """
+    shortens = is_terminal()
+    shortened_count = 0
     for page in _request_pages("GET", url, access, _build_messages_path(name), numbers):
         for message in page["messages"]:
-            print(json.dumps(message))
+            shown = _shorten_message(message) if shortens else message
+            shortened_count += shown != message
+            print(json.dumps(shown))
+    if shortened_count:
+        count = format_count(shortened_count, "message")
+        print(f"note: {count} shortened; to get them whole, send the output to a file or a pipe", file=sys.stderr)
+
+
+def _shorten_message(message: Mapping[str, Any]) -> dict[str, Any]:
+    shown = dict(message)
+    for member in ("body", "body_base64"):
+        if len(body := message.get(member, "")) > _MAX_SHOWN_CHARS:
+            shown[member] = f"{body[:_MAX_SHOWN_CHARS]}... ({len(body):,} characters)"
+    if len(elements := message.get("elements", ())) > _MAX_SHOWN_ELEMENTS:
+        shown["elements"] = [*elements[:_MAX_SHOWN_ELEMENTS], f"... ({len(elements):,} elements)"]
+    return shown
 
 
 @connectors.command(
