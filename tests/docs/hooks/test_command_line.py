@@ -42,7 +42,7 @@ def test_deprecated_commands_are_not_documented_but_former_option_names_are(sect
 
 
 def test_example_is_rendered_as_a_code_block(sections):
-    assert "```sh\ntriplewire serve --data data\n```" in sections["triplewire serve"]
+    assert "```sh\ntriplewire connectors list sensors\n```" in sections["triplewire connectors list"]
 
 
 def test_markup_characters_in_help_are_escaped(sections):
