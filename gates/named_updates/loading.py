@@ -9,6 +9,7 @@ from triplewire.broker.config import Config, InputConfig, NamedUpdateConfig
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, load_configured_update
+from triplewire.gates.connectors.conversion.iri_templates import is_iri_template
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.terms import ForcedBinding
 from triplewire.jsap.variable_scan import scan_variables
@@ -26,6 +27,9 @@ def load_update(name: str, section: NamedUpdateConfig, config: Config) -> Config
     refusal_variables = {use.name for text in section.refuse.values() for use in scan_variables(text).variable_uses}
     if section.update:
         types = {variable: split_type_name(type_name)[0] for variable, type_name in section.types.items()}
+        for variable, type_name in types.items():
+            if is_iri_template(type_name):
+                raise InvalidSetting(f"{path}.types.{variable}", 'only an input takes a template for IRIs; use "iri"')
         variables = scan_variables(section.update).variable_names() | refusal_variables
         for variable, binding in _create_caller_bindings(path, section, variables).items():
             if variable in types:

@@ -24,6 +24,8 @@ from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import expand_iri
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
+from .iri_templates import is_iri_template, parse_iri_template
+
 _INLINE_UPDATE_ID = "the update"
 _PLACEHOLDER_IRI_PREFIX = "urn:triplewire:variable:"
 
@@ -152,6 +154,9 @@ def _build_profile(
 def _declare_forced_binding(type_name: str, namespaces: Mapping[str, str]) -> dict[str, str]:
     """Translate an entry of the setting `types` to a forced binding. Raise ValueError if it is no type."""
     if type_name in {"iri", "uri"}:
+        return {"type": "uri"}
+    if is_iri_template(type_name):
+        parse_iri_template(type_name, namespaces)
         return {"type": "uri"}
     if type_name.startswith("@"):
         return {"language": str(Literal("", language=type_name[1:]).language)}

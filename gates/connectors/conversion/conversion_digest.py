@@ -11,6 +11,8 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.jsap.profile import Profile
 
+from .iri_templates import parse_iri_templates
+
 
 def digest_conversion(config: InputConfig, profile: Profile, update_id: str, sparql: SparqlConfig) -> str:
     """Return a digest that changes with an input's update, its variables, its paths and the prefixes that it uses.
@@ -27,4 +29,6 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
     }
     update = [entry.sparql.split(), variables, entry.graphs.update_dataset(profile.graphs), prefixes, sparql.base_iri]
     paths = [config.bindings, config.format, config.each, config.times, config.zone, *config.before.split()]
+    if iri_templates := parse_iri_templates(config.types, profile.namespaces):  # keeps the stored digests of others
+        paths.append(iri_templates)
     return hashlib.blake2b(json.dumps([update, paths], sort_keys=True).encode(), digest_size=16).hexdigest()

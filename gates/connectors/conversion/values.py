@@ -14,6 +14,7 @@ from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.jsap.terms import ForcedBinding, expand_iri
 
+from .iri_templates import parse_iri_templates
 from .paths import MessagePathContext, MessageValuePath, compile_variable_value_path
 from .times import MessageTimestampParser
 
@@ -47,6 +48,7 @@ class ValueReader:
         self._datatypes = {
             name: expand_iri(variable.datatype, namespaces) for name, variable in variables.items() if variable.datatype
         }
+        self._iri_templates = parse_iri_templates(config.types, namespaces)
         self.needs_parsed_json_body = any(compiled.needs_parsed_json_body for compiled in self._paths.values())
         self.time_names = {
             name
@@ -70,7 +72,11 @@ class ValueReader:
         values = {}
         for name, path in self._paths.items():
             try:
-                values[name] = self._coerce(path.extract_value(context), self._datatypes.get(name), context.message)
+                value = path.extract_value(context)
+                if name in self._iri_templates:
+                    values[name] = self._iri_templates[name].fill(value)
+                else:
+                    values[name] = self._coerce(value, self._datatypes.get(name), context.message)
             except ValueError as error:
                 raise ValueError(f"?{name}: {error}") from error
         return values
