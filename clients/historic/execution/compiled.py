@@ -50,13 +50,15 @@ class CompiledMapping:
         used_names |= {rule.join.parent_source_name for rule in mapping.rules if rule.join}
         for source in mapping.sources:
             if source.format in RDF_FORMATS:
-                self.tables[source.name] = read_rdf_table(spark, source)
+                self.tables[source.name] = read_rdf_table(spark, source).locate_lines_in_originals()
             elif source.name in used_names:
                 if dataframes and source.name in dataframes:
                     table = wrap_dataframe(dataframes[source.name], source)
                 else:
                     table = open_source_table(spark, source, find_columns_used_by_mapping(mapping, source.name))
-                table = self.tables[source.name] = resolve_repeated_dst_hours(table, mapping)
+                table = self.tables[source.name] = resolve_repeated_dst_hours(
+                    table.locate_lines_in_originals(), mapping
+                )
                 self._rows[source.name] = apply_mapping_rules(table, unpivot_value_columns(table, mapping))
         if not self.tables:
             raise SourceError("the mapping has no rule, so there is nothing to do")
@@ -64,7 +66,10 @@ class CompiledMapping:
     @property
     def notes(self) -> tuple[str, ...]:
         """The assumptions that were made about the sources."""
-        return (*self._pattern_notes, *(note for table in self.tables.values() for note in table.report_notes))
+        notes = list(self._pattern_notes)
+        for table in self.tables.values():
+            notes += map(table.mapping_source.origins.restore_names, table.report_notes)
+        return tuple(notes)
 
     def switch_to_points(self, mapping: PointMapping) -> None:
         """Make the records hold the point of each observation, and no quads. The same rows are rejected."""

@@ -17,6 +17,7 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.plan import (
     MappingPlan,
+    MappingSource,
     QuadMappingRule,
     RowRejectionReason,
     SourceFieldReference,
@@ -32,6 +33,7 @@ from triplewire.clients.historic.sources.table import (
     RAW_TEXT_COLUMN,
     ROW_INDEX_COLUMN,
     SourceTable,
+    build_original_file_uri,
 )
 
 from .cells import RowRejectionCondition, any_true
@@ -199,7 +201,7 @@ def _select_records(rows: MappedRows, position: Column) -> DataFrame:
     is_valid = F.col(_IS_ROW_VALID_COLUMN)
     rejection = build_rejected_row_record(
         build_rejection_json(
-            rows.source_table.mapping_source.name, rows.rejection_reasons, rows.rejection_messages, position
+            rows.source_table.mapping_source, rows.rejection_reasons, rows.rejection_messages, position
         )
     )
     if (
@@ -232,12 +234,13 @@ def _select_records(rows: MappedRows, position: Column) -> DataFrame:
 
 
 def build_rejection_json(
-    source: str, reasons: Column, explanations: Column | None = None, position: Column | None = None
+    source: MappingSource, reasons: Column, explanations: Column | None = None, position: Column | None = None
 ) -> Column:
     """Return a JSON object with the location, the reasons and the raw text of a rejected row."""
     if explanations is None:
         explanations = F.array().cast("array<string>")
-    location = (F.lit(source).alias("source"), FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
+    file = build_original_file_uri(source.origins).alias(FILE_URI_COLUMN)
+    location = (F.lit(source.name).alias("source"), file, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
     return F.to_json(
         F.struct(
             *location,

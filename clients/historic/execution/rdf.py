@@ -90,7 +90,7 @@ def parse_lines_to_quad_records(table: SourceTable, base_iri: str) -> DataFrame:
     )
     parsed = map_in_arrow(rows, parse_batches, schema)
     rejection = build_rejection_json(
-        table.mapping_source.name,
+        table.mapping_source,
         F.array(F.coalesce(PARSE_ERROR_COLUMN, F.lit(RowRejectionReason.BAD_LINE.value))),
     )
     return records_from_nquads_lines(parsed.select(F.coalesce("quad", rejection).alias(NQUADS_LINE_COLUMN)), rows=1)

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import lru_cache
 from pathlib import Path
-from typing import Final
-from urllib.parse import quote
 
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.hour_order import (
@@ -26,12 +22,11 @@ from triplewire.clients.historic.plan import (
     RowRejectionReason,
 )
 from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT
+from triplewire.clients.historic.sources.origins import format_file_uri
 
 from .evaluation import MappedRow, RowEvaluator, SourceMapper
 from .rows import SourceRow
 from .times import find_zone, read_clock
-
-_ILLEGAL_IN_JAVA_URI_REGEX: Final = re.compile(r'[\s"#%<>?\[\\\]^`{|}]')
 
 
 def check_rules(mapping: MappingPlan) -> None:
@@ -99,9 +94,3 @@ def _find_rows_in_second_hour(
     if ambiguous_rows:
         notes.append(describe_ambiguous_rows(ambiguous_rows, name_file(rows[ambiguous_rows[0].row_index].file)))
     return {row.row_index for row in second_hour_rows}
-
-
-@lru_cache(maxsize=1)
-def format_file_uri(file: Path) -> str:
-    """Return the URI by which Spark names and orders a file."""
-    return "file:" + _ILLEGAL_IN_JAVA_URI_REGEX.sub(lambda match: quote(match[0]), file.absolute().as_posix())

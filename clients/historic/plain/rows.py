@@ -21,6 +21,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
     ExpectedColumns,
+    count_required_cells,
     detect_checked_layout,
     join_preamble_cells,
 )
@@ -84,7 +85,7 @@ class SourceReader:
             self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
         self._files_with_next_page: set[Path] = set()
-        self._offset_check = OffsetCheck(expected)
+        self._offset_check = OffsetCheck(expected, source.origins)
         self._read_bytes = 0.0
 
     @property
@@ -178,11 +179,12 @@ class SourceReader:
         source = self._source
         head = list(islice(text, MAX_PREAMBLE_LINES))
         layout = detect_checked_layout(_replace_undecodable("".join(head)), source, self._expected, str(file))
-        self._offset_check.add_file(str(file), layout)
+        self._offset_check.add_file(file, layout)
         columns = self._columns_by_file[file] = layout.columns
         is_multiline = source.multiline or text.encoding.startswith("utf-16")
         source = replace(source, delimiter=layout.delimiter)
         splitter = _CellSplitter(source)
+        required_cells = count_required_cells(columns, self._expected.names, layout.delimiter)
         preamble_lines = set(layout.preamble_lines)
         preamble_cells = {join_preamble_cells(cells, len(columns)) for cells in layout.preamble_cells}
         other_cells = dict.fromkeys(self._expected.names) | _build_file_name_cells(file)
@@ -200,10 +202,10 @@ class SourceReader:
                 yield SourceRow(file, number, record, {}, RowRejectionReason.BAD_LINE)
             elif len(cells) > len(columns):
                 yield SourceRow(file, number, record, {}, RowRejectionReason.TOO_MANY_COLUMNS)
-            elif len(cells) < len(columns):
+            elif len(cells) < required_cells:
                 yield SourceRow(file, number, record, {}, RowRejectionReason.TOO_FEW_COLUMNS)
             else:
-                yield SourceRow(file, number, record, other_cells | dict(zip(columns, cells, strict=True)))
+                yield SourceRow(file, number, record, other_cells | dict(zip(columns, cells, strict=False)))
 
     def _read_json_document(self, file: Path, text: IO[str]) -> Iterator[SourceRow]:
         content = text.read(MAX_JSON_DOCUMENT_CHARS + 1)

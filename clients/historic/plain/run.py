@@ -31,12 +31,13 @@ from triplewire.clients.historic.parts.report import MappingReport
 from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
+from triplewire.clients.historic.sources.origins import format_file_uri
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
 from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .evaluation import RowEvaluator, SourceMapper
 from .local_folder import LocalFolder
-from .mapped_rows import check_rules, format_file_uri, map_selected_rows, select_rows
+from .mapped_rows import check_rules, map_selected_rows, select_rows
 from .merging import PointMerger, QuadMerger, RowMerger
 from .preview import add_separating_columns
 from .rows import SourceReader, SourceRow

@@ -18,8 +18,10 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
+    NOT_TEXT_PROBLEM,
     WHITESPACE_DELIMITER,
     count_header_matches,
+    count_required_cells,
     create_csv_reader,
     make_unique_column_names,
 )
@@ -98,6 +100,16 @@ class CsvSample:
                 return (*record, *[""] * width)[:width]
         return ()
 
+    @cached_property
+    def _likely_used_columns(self) -> set[str]:
+        return _guess_used_columns(self.column_names, self.first_data_rows)
+
+    def pad_short_row(self, record: Sequence[str], names: Sequence[str]) -> Sequence[str]:
+        """Add the last cells that a row of a file with the columns `names` lacks, if the import would accept it."""
+        if len(record) >= len(names):
+            return record
+        return _pad_row(record, len(names), count_required_cells(names, self._likely_used_columns, self.delimiter))
+
     @property
     def all_rows(self) -> tuple[tuple[str, ...], ...]:
         """All data rows of the sample."""
@@ -137,7 +149,8 @@ class CsvSample:
             positions = [names.index(name) if name in names else None for name in self.column_names]
             lines = islice(read_csv_lines(path, self.encoding), len(self.read_lines_above_data(path)), None)
             try:
-                for record in create_csv_reader(lines, self.delimiter):
+                for cells in create_csv_reader(lines, self.delimiter):
+                    record = self.pad_short_row(cells, names)
                     if len(record) != len(names) or not _may_be_data_row(record):
                         continue
                     is_in_order = names == self.column_names
@@ -213,7 +226,7 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
         text = data[: end if end > 0 else len(data)].decode(encoding)
     except UnicodeDecodeError:
         if b"\0" in data:
-            raise SourceError(f"{path}: the file is not text, so it cannot be CSV") from None
+            raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
     if max_lines is not None:
@@ -265,7 +278,7 @@ def _find_lines_above_data(text: str, sheet: CsvSample) -> tuple[str, ...]:
     reader = create_csv_reader(lines, sheet.delimiter)
     count = 0
     for record in reader:
-        if tuple(record) == sheet.first_data_rows[0]:
+        if tuple(sheet.pad_short_row(record, sheet.column_names)) == sheet.first_data_rows[0]:
             break
         count = reader.line_num
     return tuple(line.rstrip("\r\n") for line in lines[:count])
@@ -317,7 +330,8 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
 def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tuple[str, ...]]:
     reader = create_csv_reader(text.splitlines(keepends=True), sheet.delimiter)
     with suppress(csv.Error):
-        for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION, None):
+        for cells in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION, None):
+            record = sheet.pad_short_row(cells, sheet.column_names)
             if len(record) == len(sheet.column_names) and _may_be_data_row(record):
                 yield tuple(record)
 
@@ -325,8 +339,8 @@ def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tupl
 def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample:
     """Parse CSV text with one candidate delimiter, and find its header and data rows.
 
-    The data rows are those with the most common number of cells. The header is the line above them with the most
-    filled cells.
+    The data rows are those with the most common number of cells, after short rows have been padded. The header is the
+    line above them with the most filled cells.
     """
     try:
         reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
@@ -335,9 +349,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
         ]
     except csv.Error:
         records = []
-    data_row_widths = Counter(
-        len(record) for record in records if _find_time_cells(record) and _count_numeric_cells(record)
-    )
+    data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
+    if len(data_row_widths) > 1:
+        records = _pad_rows_below_header(records, delimiter)
+        data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
     widths = data_row_widths or Counter(len(record) for record in records if _count_numeric_cells(record) > 1)
     # An export of Home Assistant can start with a long series of states such as `on`.
     widths = widths or Counter(len(record) for record in records if _find_time_cells(record))
@@ -376,6 +391,43 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
         rows,
         metadata_above_header=_parse_metadata_above_header(records[: records.index(header)]),
     )
+
+
+def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> list[tuple[str, ...]]:
+    """Pad the rows that lack only last cells which a draft would not use, such as remarks beside the first rows.
+
+    The header is taken to be the last line without a time that has a row directly below it, and complete rows.
+    """
+    is_row = list(map(_has_time_and_number, records))
+    last_index_by_width = {len(record): index for index, record in enumerate(records) if is_row[index]}
+    for start in reversed(range(1, min(len(records), MAX_PREAMBLE_LINES))):
+        header = records[start - 1]
+        if is_row[start] and last_index_by_width.get(len(header), 0) >= start and not _may_be_data_row(header):
+            break
+    else:
+        return records
+    names = make_unique_column_names(header)
+    rows = [record for record in records[start:] if _has_time_and_number(record)]
+    required_cells = count_required_cells(names, _guess_used_columns(names, rows), delimiter)
+    padded = (_pad_row(row, len(names), required_cells) if _find_time_cells(row) else row for row in records[start:])
+    return [*records[:start], *map(tuple, padded)]
+
+
+def _guess_used_columns(names: Sequence[str], rows: Sequence[Sequence[str]]) -> set[str]:
+    """Return the columns that a draft is likely to use: those with numbers or times, and that of the sensor."""
+    return {
+        name
+        for index, name in enumerate(names)
+        if find_labeled_sensor_name((name, name)) or any(_may_be_data_row(row[index : index + 1]) for row in rows)
+    }
+
+
+def _pad_row(record: Sequence[str], width: int, required_cells: int) -> Sequence[str]:
+    return (*record, *[""] * (width - len(record))) if len(record) >= required_cells else record
+
+
+def _has_time_and_number(record: Sequence[str]) -> bool:
+    return bool(_find_time_cells(record) and _count_numeric_cells(record))
 
 
 def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import reduce
+from pathlib import Path
 from typing import Final
 
 from pyspark.sql import Column, DataFrame, SparkSession
@@ -32,6 +33,7 @@ from .csv_layout import (
     WHITESPACE_DELIMITER,
     CsvLayout,
     ExpectedColumns,
+    count_required_cells,
     detect_checked_layout,
     join_preamble_cells,
 )
@@ -69,6 +71,7 @@ class _FileDialect:
     columns: tuple[str, ...]
     delimiter: str
     encoding: str
+    required_cells: int
 
 
 @dataclass(slots=True)
@@ -97,7 +100,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     if not sizes:
         raise SourceError(f"{display_path(source.path)}: all files are empty")
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
-    offset_check = OffsetCheck(expected)
+    offset_check = OffsetCheck(expected, source.origins)
     for uri, file_head in read_file_heads(spark, sizes):
         detected_encoding, bom_length = detect_encoding(file_head)
         if detected_encoding != "utf-8" and charset == UTF_8:
@@ -113,8 +116,9 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
             else detected_encoding.replace("-16-", "-16").upper()
         )
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
-        offset_check.add_file(display_path(uri), layout)
-        group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
+        offset_check.add_file(Path(display_path(uri)), layout)
+        required_cells = count_required_cells(layout.columns, expected.names, layout.delimiter)
+        group = groups[_FileDialect(layout.columns, layout.delimiter, encoding, required_cells)]
         group.uris.append(uri)
         preamble = [join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]
         group.preamble_lines |= dict.fromkeys(layout.preamble_lines)
@@ -168,12 +172,12 @@ def _read_file_groups_as_dataframe(
     for dialect, files in groups.items():
         dialect_source = replace(source, delimiter=dialect.delimiter, encoding=dialect.encoding)
         if source.multiline:
-            frames.append(_read_files_with_multiline_cells(spark, dialect_source, files, dialect.columns, names))
+            frames.append(_read_files_with_multiline_cells(spark, dialect_source, files, dialect, names))
             continue
         lines = _read_lines(spark, dialect_source, files.uris, fraction)
         if lines is None:
             return None
-        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.preamble_lines), names))
+        frames.append(_parse_lines(lines, dialect_source, dialect, list(files.preamble_lines), names))
     return reduce(lambda left, right: left.unionByName(right), frames)
 
 
@@ -181,8 +185,6 @@ def _detect_file_layout(
     source: MappingSource, uri: str, file_head: bytes, encoding: str, expected: ExpectedColumns
 ) -> CsvLayout:
     """Detect a CSV file's columns and delimiter, and the lines before its data (titles, header and units)."""
-    if not source.header and not source.skip_lines:
-        return CsvLayout(source.columns, source.delimiter)
     text = codecs.getincrementaldecoder(encoding)("replace").decode(file_head).removeprefix(_BOM)
     return detect_checked_layout(text, replace(source, encoding=encoding), expected, display_path(uri))
 
@@ -217,8 +219,9 @@ def _read_lines(
 
 
 def _parse_lines(
-    frame: DataFrame, source: MappingSource, columns: tuple[str, ...], preamble: list[str], names: list[str]
+    frame: DataFrame, source: MappingSource, dialect: _FileDialect, preamble: list[str], names: list[str]
 ) -> DataFrame:
+    columns = dialect.columns
     line = F.col(RAW_TEXT_COLUMN)
     if source.delimiter == WHITESPACE_DELIMITER:
         line = F.btrim(F.regexp_replace(line, "[ \t]+", " "))
@@ -227,7 +230,7 @@ def _parse_lines(
     frame = frame.withColumn(
         "_cells", F.from_csv(line, f"struct<{_build_csv_schema(columns)}>", _build_csv_options(source))
     )
-    fault = _find_line_rejection_reason(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns))
+    fault = _find_line_rejection_reason(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), dialect)
     fault = F.when(F.col("_encoding"), RowRejectionReason.BAD_ENCODING.value).otherwise(fault)
     row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     is_preamble = F.col(RAW_TEXT_COLUMN).isin(preamble) if preamble else F.lit(False)
@@ -235,7 +238,7 @@ def _parse_lines(
 
 
 def _find_line_rejection_reason(
-    source: MappingSource, raw: Column, corrupt_record: Column, column_count: int
+    source: MappingSource, raw: Column, corrupt_record: Column, dialect: _FileDialect
 ) -> Column:
     """Return the reason why a line is not a valid row (bad quotes, too many or too few cells), or null."""
     unquoted = raw
@@ -252,8 +255,9 @@ def _find_line_rejection_reason(
     return (
         F.when(has_bad_quotes, RowRejectionReason.BAD_LINE.value)
         .when(corrupt_record.isNull(), F.lit(None).cast("string"))
-        .when(cell_count > column_count, RowRejectionReason.TOO_MANY_COLUMNS.value)
-        .when(cell_count < column_count, RowRejectionReason.TOO_FEW_COLUMNS.value)
+        .when(cell_count > len(dialect.columns), RowRejectionReason.TOO_MANY_COLUMNS.value)
+        .when(cell_count < dialect.required_cells, RowRejectionReason.TOO_FEW_COLUMNS.value)
+        .when(cell_count < len(dialect.columns), F.lit(None).cast("string"))
         .otherwise(RowRejectionReason.BAD_LINE.value)
     )
 
@@ -262,16 +266,17 @@ def _read_files_with_multiline_cells(
     spark: SparkSession,
     source: MappingSource,
     files: _FilesWithSameDialect,
-    columns: tuple[str, ...],
+    dialect: _FileDialect,
     names: list[str],
 ) -> DataFrame:
+    columns = dialect.columns
     options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
     parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(to_spark_reader_paths(files.uris))
     cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
     frame = select_with_positions(parsed, cells.alias("_cells"))
     corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
     frame = frame.withColumn(RAW_TEXT_COLUMN, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
-    fault = _find_line_rejection_reason(source, F.col(RAW_TEXT_COLUMN), corrupt_record, len(columns))
+    fault = _find_line_rejection_reason(source, F.col(RAW_TEXT_COLUMN), corrupt_record, dialect)
     fault = F.when(
         F.col(RAW_TEXT_COLUMN).contains(REPLACEMENT_CHARACTER), RowRejectionReason.BAD_ENCODING.value
     ).otherwise(fault)

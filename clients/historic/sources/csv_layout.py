@@ -39,8 +39,14 @@ CELL_SENTINEL: Final = "\u0001"
 """A character that no real cell contains."""
 PADDING_REGEX_CLASS: Final = "[ \t\r\n\ufeff]"
 UNCLOSED_QUOTE_HINT: Final = "a quoted cell does not end in a quote; if cells have line breaks, set multiline = true"
+NOT_TEXT_PROBLEM: Final = (
+    "the file is not text, so it cannot be CSV: save a spreadsheet as .xlsx, and unpack any archive other than zip"
+)
+_BINARY_SIGNATURE_CHARS: Final = 64
 MAX_PREAMBLE_LINES: Final = 200
 _MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
+_CONTROL_CHARACTER_REGEX: Final = re.compile(r"[\x00-\x08\x0e-\x1f]")
+_MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
 # Survey, or an offset.
@@ -50,11 +56,11 @@ _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9
 
 @dataclass(frozen=True, slots=True)
 class ExpectedColumns:
-    """The columns that a mapping uses, those among them that must hold times, and the formats of those times."""
+    """The columns that a mapping uses, those among them that must hold times, and each time with its format."""
 
     names: frozenset[str] = frozenset()
     time_column_names: frozenset[str] = frozenset()
-    time_formats: frozenset[TimeFormat] = frozenset()
+    times: frozenset[tuple[SourceFieldReference, TimeFormat]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +74,7 @@ class CsvLayout:
     """The preamble lines, split into cells."""
     unit_rows: tuple[tuple[str, ...], ...] = ()
     """The last of `preamble_cells`, which are below the header."""
-    first_row: tuple[str, ...] = ()
+    first_rows: tuple[tuple[str, ...], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +93,7 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         skipped = lines[: source.skip_lines]
         cells = tuple(record.cells for record in _parse_records(skipped, source.delimiter, source.quote))
         rows = (record.cells for record in _parse_records(lines[source.skip_lines :], source.delimiter, source.quote))
-        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells, first_row=next(rows, ()))
+        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells, first_rows=tuple(rows))
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
@@ -115,7 +121,7 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         preamble,
         tuple(entry.cells for entry in records if entry.last_line_number <= end),
         unit_rows=tuple(entry.cells for entry in below if entry.last_line_number <= end),
-        first_row=next((entry.cells for entry in below if entry.last_line_number > end), ()),
+        first_rows=tuple(entry.cells for entry in below if entry.last_line_number > end),
     )
 
 
@@ -123,20 +129,46 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
     """Detect a file's layout as `detect_layout` does, and check that it has a header that the mapping can use.
 
     Raises:
-        SourceError: The header is not in the source's encoding, or has none of the expected columns.
+        SourceError: The file is not text, or its header has another encoding or none of the expected columns.
     """
     layout = detect_layout(text, source, expected)
-    if any("\N{REPLACEMENT CHARACTER}" in name for name in layout.columns):
+    has_wrong_encoding = any("\N{REPLACEMENT CHARACTER}" in name for name in layout.columns)
+    lacks_columns = bool(expected.names) and not expected.names & set(layout.columns)
+    if source.header:
+        # A logger that loses power leaves arbitrary bytes between its rows, so a good header settles the question.
+        is_binary = (has_wrong_encoding or lacks_columns) and ("\0" in text or _has_many_control_characters(text))
+    else:
+        is_binary = not layout.preamble_lines and _has_many_control_characters(text[:_BINARY_SIGNATURE_CHARS])
+    if is_binary:
+        raise SourceError(f"{file_name}: {NOT_TEXT_PROBLEM}")
+    if has_wrong_encoding:
         raise SourceError(
             f"{file_name}: the header is not in {source.encoding}: {', '.join(layout.columns)[:100]!r}; "
             'name the source\'s encoding, such as encoding = "windows-1252" for files from Excel'
         )
-    if expected.names and not expected.names & set(layout.columns):
+    if lacks_columns:
         raise SourceError(
             f"{file_name}: no line has the columns {', '.join(sorted(expected.names))[:300]}; "
             f"the first has {', '.join(layout.columns)[:300]}"
         )
     return layout
+
+
+def _has_many_control_characters(text: str) -> bool:
+    """Return whether a text has more kinds of control characters than delimiters and frames explain."""
+    return len(set(_CONTROL_CHARACTER_REGEX.findall(text))) > _MAX_KINDS_OF_CONTROL_CHARACTERS
+
+
+def count_required_cells(columns: Sequence[str], used_names: Collection[str], delimiter: str) -> int:
+    """Return the fewest cells that a valid row can have.
+
+    A row may lack unused last cells. Its own last cell must be unused too, because the line may be cut off within that
+    cell. Aligned columns must be complete, because there a blank cell shifts the later ones.
+    """
+    used_positions = [position for position, name in enumerate(columns, start=1) if name in used_names]
+    if not used_positions or delimiter == WHITESPACE_DELIMITER:
+        return len(columns)
+    return min(used_positions[-1] + 1, len(columns))
 
 
 def join_preamble_cells(cells: Sequence[str], count: int) -> str:
@@ -239,7 +271,7 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     """Return the columns of a source that a mapping uses, and those that must hold times."""
     names: set[str] = set()
     times: set[str] = set()
-    time_formats: set[TimeFormat] = set()
+    formatted_times: set[tuple[SourceFieldReference, TimeFormat]] = set()
     for expression, value_format in _iter_mapping_expressions(mapping, source):
         for reference in list_field_references(expression):
             names.update(_list_referenced_columns(reference))
@@ -247,13 +279,13 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
             if isinstance(time_format := term_format or reference.value_format, TimeFormat):
                 names.update(zone.name for zone in list_field_references(time_format.zone_field))
                 times.update(_list_referenced_columns(reference))
-                time_formats.add(time_format)
+                formatted_times.add((reference, time_format))
     names.update(
         reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
     )
     # A row without an optional time, such as the date of a repair, is not a row of units.
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
-    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(time_formats))
+    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(formatted_times))
 
 
 def _iter_mapping_expressions(

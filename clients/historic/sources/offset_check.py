@@ -1,21 +1,26 @@
 """Compares the UTC offset that each CSV file states with the zone of the mapping, for both engines.
 
-A mapping is drafted from one file and then used for others, which may have been exported with another offset.
+A mapping is drafted from one file and then used for others, which may have been exported with another offset. In a
+zone with daylight saving time, the offset depends on the date, which is taken from the file's first rows.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from datetime import UTC, datetime
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime, timedelta
 from functools import cache
-from pathlib import PurePath
+from pathlib import Path
 from typing import Final
 
 from triplewire.broker.values.zones import parse_zone
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, TimeFormat
+from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.plain.times import read_clock
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, SourceFieldReference, TimeFormat
 
 from .csv_layout import CsvLayout, ExpectedColumns
+from .origins import FileOrigins
+from .unpacked import build_file_name_cell
 from .utc_offsets import find_offset_in_label, find_offsets_above_table
 
 WRONG_ZONE_TAG: Final = "wrong zone: "
@@ -24,26 +29,31 @@ _TIME_WITH_OFFSET_REGEX: Final = re.compile(r":[0-9.,]+ ?(?:[AP]M ?)?(?:Z|UTC|GM
 
 
 class OffsetCheck:
-    """A collector of the files of one source whose stated offset the mapping's zone never has."""
+    """A collector of the files of one source whose stated offset the mapping's zone does not have."""
 
-    def __init__(self, expected: ExpectedColumns) -> None:
+    def __init__(self, expected: ExpectedColumns, origins: FileOrigins) -> None:
+        self._origins = origins
         self._expected = expected
         self._files_by_contradiction: dict[tuple[str, str], dict[str, None]] = {}
 
-    def add_file(self, path: str, layout: CsvLayout) -> None:
+    def add_file(self, file: Path, layout: CsvLayout) -> None:
         """Compare the offsets in the preamble of a file with the zone that the mapping gives its times."""
         time_indexes = [index for index, name in enumerate(layout.columns) if name in self._expected.time_column_names]
-        first_time = " ".join(layout.first_row[index] for index in time_indexes if index < len(layout.first_row))
+        first_row = next(iter(layout.first_rows), ())
+        first_time = " ".join(first_row[index] for index in time_indexes if index < len(first_row))
         if not time_indexes or _TIME_WITH_OFFSET_REGEX.search(first_time):
             return
-        file = PurePath(path)
         column, offsets = _find_stated_offsets(layout, time_indexes)
-        for time_format in self._expected.time_formats:
+        for time, time_format in self._expected.times:
             for place, offset in offsets.items():
-                cells = {column: place, FILE_NAME_FIELD: PurePath(file.name.removesuffix(".gz")).stem}
-                zone = _find_applied_zone(time_format, cells)
-                if offset and zone and not _has_offset(zone, offset):
-                    self._files_by_contradiction.setdefault((offset, zone), {})[file.name] = None
+                zone = _find_applied_zone(time_format, {column: place, FILE_NAME_FIELD: build_file_name_cell(file)})
+                if not offset or not zone:
+                    continue
+                rows = (dict(zip(layout.columns, map(str.strip, cells), strict=False)) for cells in layout.first_rows)
+                clocks = (_read_wall_time(row, time, time_format) for row in rows if row.get(column, "") == place)
+                if not _has_offset(zone, offset, [clock for clock in clocks if clock is not None]):
+                    files = self._files_by_contradiction.setdefault((offset, zone), {})
+                    files[self._origins.find_short_name(file)] = None
 
     def describe_contradictions(self) -> list[str]:
         """Return a note for each pair of a stated offset and a zone, with the first of its files."""
@@ -80,10 +90,31 @@ def _find_applied_zone(time_format: TimeFormat, cells: dict[str, str]) -> str:
     return dict(time_format.zone_names).get(cells.get(time_format.zone_field.name, ""), "")
 
 
+def _read_wall_time(row: Mapping[str, str], time: SourceFieldReference, time_format: TimeFormat) -> datetime | None:
+    """Return the time of a row, or None if it is invalid, has its own offset, or only Spark can parse it."""
+    parts = time.concatenated_parts or (time,)
+    text = "".join(part if isinstance(part, str) else row.get(part.name, "") for part in parts)
+    try:
+        clock = read_clock(text, time_format)
+    except SparkRequired:
+        return None
+    return clock if clock is not None and clock.tzinfo is None else None
+
+
+def _has_offset(zone: str, offset: str, wall_times: list[datetime]) -> bool:
+    """Return whether a zone has an offset at all the given times, or if there are none, at any time."""
+    stated_offset = parse_zone(offset).utcoffset(None)
+    if not wall_times:
+        return stated_offset in _list_offsets_since_1970(zone)
+    rules = parse_zone(zone)
+    # A time in the repeated hour of autumn has both offsets.
+    return all(
+        stated_offset in (time.replace(tzinfo=rules, fold=fold).utcoffset() for fold in (0, 1)) for time in wall_times
+    )
+
+
 @cache
-def _has_offset(zone: str, offset: str) -> bool:
-    """Return whether a zone has had an offset in the winter or the summer of any year since 1970."""
+def _list_offsets_since_1970(zone: str) -> set[timedelta | None]:
     rules = parse_zone(zone)
     years = range(1970, datetime.now(UTC).year + 1)
-    offsets = {datetime(year, month, 15, tzinfo=rules).utcoffset() for year in years for month in (1, 7)}
-    return parse_zone(offset).utcoffset(None) in offsets
+    return {datetime(year, month, 15, tzinfo=rules).utcoffset() for year in years for month in (1, 7)}

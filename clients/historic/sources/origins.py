@@ -6,11 +6,21 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from os.path import commonprefix
 from pathlib import Path
+from typing import Final
+from urllib.parse import quote
 
 from triplewire.clients.historic.errors import HistoryError
+
+_ILLEGAL_IN_JAVA_URI_REGEX: Final = re.compile(r'[\s"#%<>?\[\\\]^`{|}]')
+
+
+@lru_cache(maxsize=1)
+def format_file_uri(file: Path) -> str:
+    """Return the URI by which Spark names and orders a file."""
+    return "file:" + _ILLEGAL_IN_JAVA_URI_REGEX.sub(lambda match: quote(match[0]), file.absolute().as_posix())
 
 
 @dataclass(frozen=True, eq=False)
@@ -57,5 +67,5 @@ class FileOrigins:
 
     @cached_property
     def _common_folder(self) -> str:
-        prefix = commonprefix([self.source_path.lstrip("{"), *self.originals.values()])  # noqa: RUF071 - also URIs
+        prefix = commonprefix([self.source_path.lstrip("{") + "/", *self.originals.values()])  # noqa: RUF071 - also URIs
         return prefix[: prefix.rfind("/") + 1]

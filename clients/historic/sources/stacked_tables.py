@@ -34,6 +34,7 @@ from .csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
     ExpectedColumns,
+    count_required_cells,
     create_csv_reader,
     detect_checked_layout,
     make_unique_column_names,
@@ -125,13 +126,24 @@ class StackedTables:
                 if line.kind is _LineKind.PREAMBLE or (line.kind is _LineKind.ROW and not line.cells):
                     output.write(line.text)
                 elif line.kind is _LineKind.ROW:
-                    writer.writerow(_align_cells(line, columns, line.table.title))
+                    writer.writerow(self._align_cells(line, columns, line.table.title))
                 elif line.kind is _LineKind.HEADING or header_count > 1:
                     output.write("\n" * line.text.count("\n") or "\n")
                 elif line.kind is _LineKind.HEADER:
                     writer.writerow([*columns, TITLE_FIELD])
                 else:
-                    writer.writerow(_align_cells(line, columns, ""))
+                    writer.writerow(self._align_cells(line, columns, ""))
+
+    def _align_cells(self, line: _Line, columns: Sequence[str], title: str) -> list[str]:
+        """Return the cells of a line in the joined table. A line with too few or too many cells keeps that fault."""
+        own_columns = line.table.columns
+        is_short = len(line.cells) < len(own_columns)
+        if is_short and len(line.cells) < count_required_cells(own_columns, self._names, self._source.delimiter):
+            return list(line.cells)
+        if len(line.cells) > len(own_columns):
+            return [*line.cells, *[""] * (len(columns) + 1 - len(own_columns))]
+        cells = dict(zip(own_columns, line.cells, strict=False))
+        return [*(cells.get(name, "") for name in columns), title]
 
     def _collect_columns(self) -> list[str]:
         """Return the columns of all tables, and check that the tables agree on their units."""
@@ -280,16 +292,6 @@ def _choose_title(lines: Sequence[_Line]) -> _Line | None:
 
 def _is_title_without_header(cells: Sequence[str]) -> bool:
     return bool(cells and cells[0] and not any(cells[1:])) or bool(find_labeled_sensor_name(cells))
-
-
-def _align_cells(line: _Line, columns: Sequence[str], title: str) -> list[str]:
-    """Return the cells of a line in the joined table. A line with too few or too many cells keeps that fault."""
-    if len(line.cells) < len(line.table.columns):
-        return list(line.cells)
-    if len(line.cells) > len(line.table.columns):
-        return [*line.cells, *[""] * (len(columns) + 1 - len(line.table.columns))]
-    cells = dict(zip(line.table.columns, line.cells, strict=True))
-    return [*(cells.get(name, "") for name in columns), title]
 
 
 def join_tables(

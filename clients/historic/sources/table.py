@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
@@ -11,9 +14,12 @@ from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
 
 from .missing import build_missing_value_pattern, parse_finite_number
+from .origins import FileOrigins, format_file_uri
+from .unpacked import SUFFIXES_OF_SPARK
 
 PARSED_ROW_COLUMN: Final = "row"
 FILE_URI_COLUMN: Final = "file"
@@ -24,7 +30,7 @@ PARSE_ERROR_COLUMN: Final = "fault"
 LINES_PER_ROW_COLUMN: Final = "height"
 
 _MAX_COLUMNS_IN_ERROR_MESSAGE: Final = 30
-_FILE_SUFFIX_PATTERN: Final = r"\.[^.]*(?:\.(?:gz|bz2|zst|lz4|snappy|deflate))?\z"
+_FILE_SUFFIX_PATTERN: Final = rf"\.[^.]*(?:{'|'.join(map(re.escape, SUFFIXES_OF_SPARK))})?\z"
 JSON_END_MARKER: Final = "\u2404 end"
 _NON_FINITE_JSON_NUMBER_PATTERN: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
 
@@ -83,6 +89,17 @@ class SourceTable:
             return self
         return replace(self, dataframe=self.dataframe.where(self.build_row_filter()))
 
+    def locate_lines_in_originals(self) -> SourceTable:
+        """Return a table whose `line_locations` name the user's files, as the rejected rows do."""
+        origins = self.mapping_source.origins
+        if not origins.originals:
+            return self
+        # Spark searches a map from its start, which would be slow for each line of many files.
+        entries = F.explode(_build_original_uri_map(origins)).alias("_copy", FILE_URI_COLUMN)
+        uris = F.broadcast(self.dataframe.sparkSession.range(1).select(entries))
+        lines = self.line_locations.withColumn("_copy", _extract_copy_path(origins)).drop(FILE_URI_COLUMN)
+        return replace(self, line_locations=lines.join(uris, "_copy").drop("_copy"))
+
     def sample(self, fraction: float) -> SourceTable:
         """Return a table with about `fraction` of the rows, chosen before they are parsed.
 
@@ -110,7 +127,7 @@ class SourceTable:
     def _resolve_field(self, reference: SourceFieldReference) -> tuple[Column, T.DataType]:
         if reference.name == FILE_NAME_FIELD and self.has_row_order:
             name = F.regexp_replace(F.substring_index(FILE_URI_COLUMN, "/", -1), _FILE_SUFFIX_PATTERN, "")
-            return F.url_decode(F.replace(name, F.lit("+"), F.lit("%2B"))), T.StringType()
+            return _decode_uri_path(name), T.StringType()
         row_type = self.dataframe.schema[PARSED_ROW_COLUMN].dataType
         cell: Column
         type_: T.DataType
@@ -154,6 +171,31 @@ class SourceTable:
         return SourceError(
             f"{self.mapping_source.name}: there is no column {reference.name!r}; the columns are {available}"
         )
+
+
+def build_original_file_uri(origins: FileOrigins) -> Column:
+    """Return the URI of the user's file from which a row came, even if Spark has read a copy."""
+    uri = F.col(FILE_URI_COLUMN)
+    if not origins.originals:
+        return uri
+    return F.coalesce(F.try_element_at(_build_original_uri_map(origins), _extract_copy_path(origins)), uri)
+
+
+def _build_original_uri_map(origins: FileOrigins) -> Column:
+    uris = {
+        copy: format_file_uri(Path(original)) if is_local_path(original) else original
+        for copy, original in origins.originals.items()
+    }
+    return F.from_json(F.lit(json.dumps(uris)), "map<string,string>")
+
+
+def _extract_copy_path(origins: FileOrigins) -> Column:
+    """Return the path of a row's file within the temporary folder."""
+    return _decode_uri_path(F.substring_index(FILE_URI_COLUMN, f"/{Path(origins.folder).name}/", -1))
+
+
+def _decode_uri_path(path: Column) -> Column:
+    return F.url_decode(F.replace(path, F.lit("+"), F.lit("%2B")))
 
 
 def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Sequence[str]) -> Column:

@@ -39,15 +39,16 @@ from triplewire.broker.rdf_files.compression import (
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.plan import MappingSource
 
 from .origins import FileOrigins
 from .spreadsheets import SPREADSHEET_SUFFIXES, write_sheet_as_csv
 
 _ARCHIVE_SUFFIXES: Final = (".zip", *SPREADSHEET_SUFFIXES)
 _COMPRESSION_SUFFIXES: Final = (".gz", ".bz2", ".xz")
-_COMPRESSION_SUFFIXES_OF_SPARK: Final = (".gz", ".bz2")
+_SUFFIXES_FOR_BOTH_ENGINES: Final = (".gz", ".bz2")
 SUFFIXES_ONLY_FOR_SPARK: Final = (".zst", ".lz4", ".snappy", ".deflate")
+SUFFIXES_OF_SPARK: Final = _SUFFIXES_FOR_BOTH_ENGINES + SUFFIXES_ONLY_FOR_SPARK
 _COLUMNAR_FORMATS: Final = ("parquet", "orc")
 _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
 _EXCEL_LOCK_FILE_PREFIX: Final = "~$"
@@ -107,7 +108,7 @@ def build_file_name_cell(file: PurePath) -> str:
 def has_packed_suffix(path: str) -> bool:
     """Return whether a name says that a file is packed in a way that Spark cannot read."""
     is_packed = path.lower().endswith(_ARCHIVE_SUFFIXES + _COMPRESSION_SUFFIXES)
-    return is_packed and not path.endswith(_COMPRESSION_SUFFIXES_OF_SPARK)
+    return is_packed and not path.endswith(_SUFFIXES_FOR_BOTH_ENGINES)
 
 
 def read_content_heads(path: Path, max_count: int, size: int) -> list[tuple[str, bytes]]:
@@ -198,15 +199,8 @@ def open_unpacked_files(path: Path, format_: str) -> Iterator[tuple[MappingSourc
     with unpack_source(MappingSource(path.name, str(path), format_)) as source:
         files = tuple(list_local_files(source.path))
         if not files:
-            raise SourceError(f"{path}: there is no file or sheet with content")
+            raise SourceError(f"{path}: the source is empty: there is no file or sheet with content")
         yield source, files
-
-
-@contextmanager
-def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
-    """Apply `unpack_source` to each source of a mapping."""
-    with ExitStack() as stack:
-        yield replace(mapping, sources=tuple(stack.enter_context(unpack_source(each)) for each in mapping.sources))
 
 
 @contextmanager
@@ -333,7 +327,7 @@ def _needs_decompression(name: str, magic: bytes, source: MappingSource, *, for_
         return False
     suffix = PurePath(name).suffix
     if suffix.lower() in _COMPRESSION_SUFFIXES:
-        return suffix != compression or suffix not in _COMPRESSION_SUFFIXES_OF_SPARK
+        return suffix != compression or suffix not in _SUFFIXES_FOR_BOTH_ENGINES
     return bool(compression)
 
 

@@ -48,7 +48,10 @@ const OTHER_FILE_KINDS = {
 
 /** Classify a file as "rdf", "table", "profile", "query" or "update". Return null for any other file. */
 export async function detectFileKind(file) {
-  const extension = extensionOf(file.name);
+  // Browsers cannot decompress these formats, so only the files that the broker reads itself may have them.
+  const innerName = file.name.replace(/\.(?:bz2|xz)$/i, "");
+  const extension = extensionOf(innerName);
+  if (innerName !== file.name) return extension === "json" || OTHER_FILE_KINDS[extension] === "table" ? "table" : null;
   if (extension === "json") return classifyJson(await readHead(file));
   if (extension in GRAPH_MEDIA_TYPES || extension in DATASET_MEDIA_TYPES) return "rdf";
   return OTHER_FILE_KINDS[extension] ?? null;

@@ -28,3 +28,15 @@ def test_remote_file_with_titled_tables_is_mapped(spark, tmp_path, suffix):
     with map_to_quads(spark, tmp_path / "m.toml") as result:
         sensors = [row.object for row in result.quads.where("predicate LIKE '%madeBySensor>'").collect()]
     assert sorted(sensors) == [f"<http://e/sensor/{name}>" for name in ("North", "North", "South", "South")]
+
+
+def test_remote_folder_of_workbooks_is_mapped_and_named_in_rejected_rows(spark, tmp_path):
+    (tmp_path / "books").mkdir()
+    for name in ("a", "b"):
+        write_spreadsheet(tmp_path / "books" / f"{name}.xlsx", [["time", "t"], ["2024-01-01", 1.5], ["never", 2.5]])
+    mapping = MAPPING.format(suffix="folder").replace("$title", "$file")
+    (tmp_path / "m.toml").write_text(mapping.replace('two tables.folder"', 'books", format = "csv"'))
+    get_hadoop_configuration(spark).set("fs.viewfs.mounttable.folder.link./in", tmp_path.as_uri())
+    with map_to_quads(spark, tmp_path / "m.toml") as result:
+        places = sorted((row.file, row.line) for row in result.rejected.collect())
+    assert places == [(f"viewfs://folder/in/books/{name}.xlsx", 3) for name in ("a", "b")]
