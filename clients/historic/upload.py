@@ -69,7 +69,7 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         "settings": _describe_settings(draft, values),
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
     }
-    if draft.key.times is None:
+    if draft.key.times is None or not draft.value_columns:
         return response | {"problem": draft.failure}
     try:
         mapping = parse_toml_mapping(values, path)

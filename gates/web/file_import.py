@@ -10,8 +10,8 @@ broker reads up to four files at a time, each for up to 90 seconds. A file witho
 - `name`: The file's name, by default data.csv. Its suffix determines the format, unless the content is JSON or Parquet.
 - `corrections`: A JSON object whose `kind` is `readings` or `register`. Both kinds take `sensor_columns`, `date_order`
   and `zone`. Readings also take `time_columns`, `time_format`, `sensor_name`, `units` (by column), `series_units` (by
-  property or entity) and `ignored_columns`. A register also takes `register_name`, `class_name`, `iri_prefix` and
-  `column_roles`. All members are optional.
+  property or entity), `value_columns` (any columns, in place of the guessed ones) and `ignored_columns`. A register
+  also takes `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
 - `updates`: With `true`, the response includes the updates that import the file.
 
 The response has these members:

@@ -105,6 +105,20 @@ def test_wrong_sensor_gives_a_warning_that_names_the_right_column(page):
     expect(form.get_by_role("button", name="Import")).to_be_disabled()
 
 
+def test_any_column_can_be_chosen_as_the_value(page):
+    rows = "".join(f"2026-05-01T0{hour}:00:00Z,{kind},900,00{hour}1\n" for hour in (6, 7) for kind in ("in", "out"))
+    form = open_file(page, "gate.csv", f"time,parameter,period,entries\n{rows}")
+    expect(first_reading(form).nth(3)).to_have_text("900")
+    form.get_by_label("period", exact=True).uncheck()
+    expect(form.get_by_role("button", name="Import")).to_be_disabled()
+    form.get_by_label("entries", exact=True).check()
+    expect(first_reading(form)).to_have_text(["gate", "in", "2026-05-01T06:00:00Z", "61", ""])
+    enter(form, "Unit of in", "%")
+    expect(first_reading(form).nth(4)).to_have_text("%")
+    click_button(form, "Import 4 readings")
+    expect(form.locator("output")).to_contain_text("4 readings imported")
+
+
 def test_spreadsheet_is_read_and_a_zone_in_the_header_applies(page, tmp_path):
     write_spreadsheet(tmp_path / "a.xlsx", [["Date Time, GMT+02:00", "Temp, \u00b0C"], [(45488.5, 1), 21.5]])
     form = open_file(page, "a.xlsx", (tmp_path / "a.xlsx").read_bytes())

@@ -19,10 +19,12 @@ from triplewire.clients.historic.register import Register
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
+from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
+from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .draft_questions import Draft, ZoneParam, draft_with_choices
 from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
-from .preview import print_mapping_preview, warn_of_guessed_zone
+from .preview import print_mapping_preview, print_notes, warn_of_guessed_zone
 from .terminal import print_warning
 
 # A draft that is only printed gets a shorter check than a dry run.
@@ -30,14 +32,17 @@ _MAX_CHECKED_VALUES: Final = 10_000
 
 
 class _LocalSample(click.Path):
-    """The path of a file to draft from. A URL gets advice, because its file may well exist."""
+    """The path or the glob of the files to draft from. A URL gets advice, because its file may well exist."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if "://" in str(value) and not is_local_path(value):
             self.fail(
                 f"a draft reads local files: download a sample, draft from it, and then import {value}", param, ctx
             )
-        return super().convert(to_local_path(str(value)), param, ctx)
+        path = to_local_path(str(value))
+        if not path.exists() and list_local_files(str(path)):
+            return path
+        return super().convert(path, param, ctx)
 
 
 @click.command(
@@ -46,6 +51,7 @@ class _LocalSample(click.Path):
     epilog=format_examples(
         "triplewire import draft readings.csv --out readings.toml",
         "triplewire import draft readings.csv --zone Europe/Rome --sensor roof --column temp",
+        "triplewire import draft levels.json --time-column latest.time --column latest.value",
     ),
 )
 @click.option(
@@ -58,6 +64,18 @@ class _LocalSample(click.Path):
     "kind",
     type=click.Choice(["readings", "register"]),
     help="Whether the rows are readings with times, or things such as stations.  [detected]",
+)
+@click.option(
+    "--time-column",
+    "time_columns",
+    metavar="COLUMN",
+    multiple=True,
+    help="Column with the time of the readings. Repeat it if several have parts of it, date first.  [detected]",
+)
+@click.option(
+    "--time-format",
+    metavar="PATTERN",
+    help="Format of that time, such as 'dd.MM.yyyy HH:mm' or epoch_s. Spaces join several columns.  [detected]",
 )
 @click.option("--zone", type=ZoneParam(), help="Time zone of the times without an offset, such as Europe/Berlin.")
 @click.option("--sensor", metavar="NAME", help="Name of the one sensor that made all readings.")
@@ -73,7 +91,7 @@ class _LocalSample(click.Path):
     "kept_columns",
     metavar="COLUMN",
     multiple=True,
-    help="Column of values to keep. Repeat it for each.  [all]",
+    help="Column of values to import, which can be any column. Repeat it for each.  [detected]",
 )
 @spark_options
 @click.argument("file", type=_LocalSample(exists=True, path_type=Path))
@@ -82,6 +100,8 @@ def draft(
     file: Path,
     out: Path | None,
     kind: DraftKind | None,
+    time_columns: tuple[str, ...],
+    time_format: str | None,
     zone: str | None,
     sensor: str | None,
     sensor_columns: tuple[str, ...],
@@ -90,26 +110,33 @@ def draft(
 ) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 
-    FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder of similar files. A file of things without
-    times is drafted as a register.
+    FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder or a quoted glob of similar files. A file of
+    things without times is drafted as a register.
 
-    On a terminal, the command asks for the zone, the sensor and the columns to keep, unless an option or the file
-    states them. Elsewhere it guesses. Check the lines that are marked as guesses.
+    On a terminal, the command asks for the zone, the sensor and the columns of values, unless an option or the file
+    states them. If it has a question, it asks for the time column first. Elsewhere it guesses. Check the lines that are
+    marked as guesses. A column of JSON is named by its path, such as latest.value.
 
     The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
     readings, as `triplewire import --dry-run` does.
     """
     if sensor is not None and (sensor_columns or kind == "register" or not sensor.strip()):
         raise click.UsageError("--sensor takes a name, and cannot be combined with --sensor-column or --as register")
+    if (time_columns or time_format) and kind == "register":
+        raise click.UsageError("--time-column and --time-format cannot be combined with --as register")
     if out is not None and out.exists():
         raise click.ClickException(f"{out} already exists: name a new file")
     corrections = DraftCorrections(
-        kind="readings" if sensor else kind or "",
+        kind="readings" if sensor or time_columns or time_format else kind or "",
+        time_columns=time_columns,
+        time_format=time_format or "",
         zone=zone or "",
         sensor_name=sensor or "",
         sensor_columns=sensor_columns if sensor or sensor_columns else None,
     )
     drafted = draft_with_choices(file, corrections, kept_columns)
+    if isinstance(drafted, MappingDraft) and not drafted.value_columns:
+        raise click.ClickException(f"{file}: {drafted.failure} with --column")
     if out is None:
         _print_draft(drafted, file)
     else:
@@ -121,6 +148,7 @@ def _print_draft(drafted: Draft, file: Path) -> None:
     warn_of_guessed_zone(drafted.text)
     if failure := _describe_failure(drafted) or _check_first_rows(drafted, file):
         print_warning(f"the draft failed: {failure}")
+        print_notes(_list_likely_causes(drafted))
 
 
 def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> None:
@@ -135,12 +163,30 @@ def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> N
         failure = "rows give one observation different values"  # The preview has printed the details.
     if failure := failure or _describe_rejections(preview):
         print_warning(f"the draft in {out} failed: {failure}")
+        print_notes(_list_likely_causes(drafted))
+
+
+def _list_likely_causes(drafted: Draft) -> list[str]:
+    """Return notes on the guesses of a failed draft that its rejected rows do not show."""
+    if isinstance(drafted, RegisterDraft):
+        return []
+    notes = []
+    if drafted.key.times is not None and drafted.key.times.has_unknown_format:
+        notes.append("the format of the time was not recognized: give it with --time-format")
+    if drafted.header_line > 1:
+        notes.append(
+            f"line {drafted.header_line} was taken for the header, so the lines above it are not read. If that is "
+            "wrong, remove any other table above or beside the readings, and give each row a date"
+        )
+    return notes
 
 
 def _describe_failure(drafted: Draft) -> str:
     if not isinstance(drafted, MappingDraft):
         return ""
-    return drafted.failure if drafted.key.times is not None else f"{drafted.failure}, with --as register"
+    if drafted.key.times is None:
+        return f"{drafted.failure}, with --time-column and --time-format, or with --as register"
+    return drafted.failure
 
 
 def _check_first_rows(drafted: Draft, file: Path) -> str:

@@ -1,4 +1,4 @@
-"""The questions of `import draft`, for what only the user knows: the zone, the sensor and the columns to keep."""
+"""The questions of `import draft`, for what only the user knows: the time, the zone, the sensor and the values."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from urllib.parse import unquote
 import click
 
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
+from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import FILE_NAME_FIELD
 from triplewire.clients.historic.short_mapping.corrections import ColumnRole, DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping, has_guessed_zone
@@ -19,6 +20,7 @@ from triplewire.clients.historic.short_mapping.id_columns import has_iris
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.prefixes import escape_control_characters
 
+from .preview import print_notes
 from .terminal import is_interactive
 
 Draft: TypeAlias = MappingDraft | RegisterDraft
@@ -47,27 +49,106 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
 
     Raises:
         SourceError: The file cannot be drafted, or lacks a column that `corrections` names.
-        click.BadParameter: One of `kept_columns` has no values to keep.
+        click.BadParameter: One of `kept_columns` does not exist, or cannot have the values.
         click.Abort: The user has not answered.
     """
     drafted = _draft(file, corrections)
-    if isinstance(drafted, MappingDraft) and drafted.key.times is None:
+    if not corrections.kind:
+        print_notes([_describe_guessed_kind(drafted)])
+    if kept_columns:
+        drafted, corrections = _keep_columns(file, drafted, corrections, kept_columns)
+    if not is_interactive():
         return drafted
-    if is_interactive():
-        answers = _ask_for_sensor(drafted, _ask_for_zone(drafted, corrections))
-        if answers != corrections:
+    # Each answer can change the guesses that the later questions offer.
+    for ask in (_ask_for_time, _ask_for_time_format, _ask_for_zone, _ask_for_sensor):
+        if (answers := ask(drafted, corrections)) != corrections:
             corrections = answers
-            drafted = _draft(file, corrections)  # The choice of the sensor decides which columns have values.
-        kept_columns = kept_columns or _ask_for_kept_columns(drafted)
-    ignored = _list_ignored_columns(drafted, kept_columns)
-    if not ignored:
-        return drafted
-    roles: dict[str, ColumnRole] = dict.fromkeys(ignored, "ignored")
-    return _draft(file, replace(corrections, ignored_columns=ignored, column_roles=roles))
+            drafted = _draft(file, corrections)
+        if isinstance(drafted, MappingDraft) and drafted.key.times is None:
+            return drafted
+    if not kept_columns and (columns := _ask_for_kept_columns(drafted)):
+        drafted, _ = _keep_columns(file, drafted, corrections, columns)
+    return drafted
 
 
 def _draft(file: Path, corrections: DraftCorrections) -> Draft:
     return draft_register(file, corrections) or draft_mapping(file, corrections)
+
+
+def _describe_guessed_kind(drafted: Draft) -> str:
+    if isinstance(drafted, MappingDraft):
+        return "the rows were taken for readings: if they are things, such as stations, draft with --as register"
+    return "the rows were taken for the things of a register: if they are readings, draft with --as readings"
+
+
+def _keep_columns(
+    file: Path, drafted: Draft, corrections: DraftCorrections, columns: Sequence[str]
+) -> tuple[Draft, DraftCorrections]:
+    """Draft again with only the values of `columns`. Return the new draft and its corrections."""
+    if isinstance(drafted, RegisterDraft):
+        corrections = replace(corrections, column_roles=_choose_register_roles(drafted, columns))
+        return _draft(file, corrections), corrections
+    if set(columns) == set(drafted.value_columns):
+        return drafted, replace(corrections, value_columns=tuple(columns))
+    corrections = replace(corrections, value_columns=tuple(columns))
+    try:
+        corrected = draft_mapping(file, corrections)
+    except SourceError as error:
+        raise click.BadParameter(str(error), param_hint="--column") from error
+    if corrected.key.times is None and (time_columns := _list_time_columns(drafted)):
+        raise click.BadParameter(
+            f"the time is in {' and '.join(map(repr, time_columns))}: name another column for it with --time-column",
+            param_hint="--column",
+        )
+    return corrected, corrections
+
+
+def _choose_register_roles(drafted: RegisterDraft, kept_columns: Sequence[str]) -> dict[str, ColumnRole]:
+    names = [column.name for column in drafted.columns]
+    for name in kept_columns:
+        if name not in names:
+            raise click.BadParameter(
+                f"there is no column {name!r}; the columns are {', '.join(names):.300}", param_hint="--column"
+            )
+    roles: dict[str, ColumnRole] = {}
+    for column in drafted.columns:
+        if column.name not in kept_columns and column.role != "ignored":
+            roles[column.name] = "ignored"
+        elif column.name in kept_columns and column.role == "ignored":
+            roles[column.name] = "string"
+    return roles
+
+
+def _list_time_columns(drafted: MappingDraft) -> tuple[str, ...]:
+    times = drafted.key.times
+    return () if times is None else tuple(drafted.column_names[index] for index in times.indexes)
+
+
+def _ask_for_time(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
+    if isinstance(drafted, RegisterDraft) or corrections.time_columns:
+        return corrections
+    guess = _list_time_columns(drafted)
+    has_other_questions = (
+        has_guessed_zone(drafted.text)
+        or (corrections.sensor_columns is None and not drafted.states_sensor)
+        or (corrections.value_columns is None and _has_choice_of_values(drafted))
+    )
+    if guess and not has_other_questions:
+        return corrections  # A script that gives the other options must not wait for an answer.
+    question = "Which column has the time? If several have parts of it, give the date first."
+    keywords: dict[str, tuple[str, ...]] = {} if guess else {_NONE: ()}
+    columns = _ask_for_columns(question, _list_examples(drafted), keywords, guess)
+    if not columns:
+        return corrections
+    return replace(corrections, time_columns=columns)
+
+
+def _ask_for_time_format(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
+    if isinstance(drafted, RegisterDraft) or drafted.key.times is None or not drafted.key.times.has_unknown_format:
+        return corrections
+    example = " ".join(drafted.examples[index] for index in drafted.key.times.indexes)
+    question = f"What is the format of {example!r:.60}, such as dd.MM.yyyy HH:mm or epoch_s?"
+    return replace(corrections, time_format=_prompt(question).strip())
 
 
 def _ask_for_zone(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
@@ -89,15 +170,13 @@ def _ask_for_sensor(drafted: Draft, corrections: DraftCorrections) -> DraftCorre
         return _ask_for_ids(drafted, corrections)
     if drafted.states_sensor:
         return corrections
-    assert drafted.key.times is not None
-    indexes = [index for index in range(len(drafted.column_names)) if index not in drafted.key.times.indexes]
     guess = tuple(drafted.column_names[index] for index in drafted.key.roles.sensor_columns)
     setting = tomllib.loads(drafted.text)["sensor"]
     keywords: dict[str, tuple[str, ...]] = {_NONE: ()}
     if setting == {"column": FILE_NAME_FIELD}:
         guess = keywords[FILE_NAME_FIELD] = (FILE_NAME_FIELD,)
     question = f"Which column names the sensor? Answer `{_NONE}` if one sensor made all readings."
-    columns = _ask_for_columns(question, _list_examples(drafted, indexes), keywords, guess)
+    columns = _ask_for_columns(question, _list_examples(drafted, _list_time_columns(drafted)), keywords, guess)
     if columns == (FILE_NAME_FIELD,):
         return corrections
     if columns:
@@ -116,31 +195,34 @@ def _ask_for_ids(drafted: RegisterDraft, corrections: DraftCorrections) -> Draft
 
 
 def _ask_for_kept_columns(drafted: Draft) -> tuple[str, ...]:
-    examples = _list_value_columns(drafted)
-    if len(examples) < 2:
+    if isinstance(drafted, RegisterDraft):
+        examples = {column.name: column.values[0] for column in drafted.columns if column.values}
+        guess = tuple(column.name for column in drafted.columns if column.values and column.role != "ignored")
+        has_choice = len(guess) > 1
+    else:
+        examples = _list_possible_values(drafted)
+        guess = drafted.value_columns
+        has_choice = _has_choice_of_values(drafted)
+    if not has_choice:
         return ()
-    return _ask_for_columns("Which columns do you want to keep?", examples, {_ALL: tuple(examples)}, tuple(examples))
+    return _ask_for_columns("Which columns have the values to import?", examples, {_ALL: tuple(examples)}, guess)
 
 
-def _list_value_columns(drafted: Draft) -> dict[str, str]:
-    """Return the columns that the user may leave out, each with one of its values."""
-    if isinstance(drafted, MappingDraft):
-        return _list_examples(drafted, drafted.key.roles.measurement_columns)
-    return {column.name: column.values[0] for column in drafted.columns if column.values and column.role != "ignored"}
+def _has_choice_of_values(drafted: MappingDraft) -> bool:
+    examples = _list_possible_values(drafted)
+    has_other_values = any(example for name, example in examples.items() if name not in drafted.value_columns)
+    return has_other_values or len(drafted.value_columns) > 1
 
 
-def _list_examples(drafted: MappingDraft, indexes: Sequence[int]) -> dict[str, str]:
-    return {drafted.column_names[index]: drafted.first_row[index] for index in indexes}
+def _list_possible_values(drafted: MappingDraft) -> dict[str, str]:
+    sensor_columns = [drafted.column_names[index] for index in drafted.key.roles.sensor_columns]
+    return _list_examples(drafted, (*_list_time_columns(drafted), *sensor_columns))
 
 
-def _list_ignored_columns(drafted: Draft, kept_columns: Sequence[str]) -> tuple[str, ...]:
-    names = _list_value_columns(drafted)
-    for name in kept_columns:
-        if name not in names:
-            raise click.BadParameter(
-                f"{name!r} is not among the columns of values: {', '.join(names):.300}", param_hint="--column"
-            )
-    return tuple(name for name in names if kept_columns and name not in kept_columns)
+def _list_examples(drafted: MappingDraft, excluded_columns: Sequence[str] = ()) -> dict[str, str]:
+    """Return the first value of each column that is not excluded."""
+    pairs = zip(drafted.column_names, drafted.examples, strict=True)
+    return {name: example for name, example in pairs if name not in excluded_columns}
 
 
 def _ask_for_columns(

@@ -49,7 +49,7 @@ def draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
     if isinstance(sheet, RecordSample):
         return _draft_record_source_section(sheet, path)
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
-    if not re.search(r"(?i)\.(?:csv|tsv|txt|xlsx|xlsm)(?:\.gz)?$", path.name):
+    if find_format_by_suffix(path.name) != "csv":
         lines.append('format = "csv"')
     if len(titles := list_visible_sheets(path)) > 1:
         lines[-1] = mark_guess(
@@ -87,6 +87,9 @@ def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
         lines.append(mark_guess(f"encoding = {to_toml_string(source.encoding)}", doubt))
     if sheet.list_fields:
         lines.append(f"# left out, as they are lists: {', '.join(map(repr, sheet.list_fields))}")
+    if sheet.object_fields:
+        names = ", ".join(map(repr, sheet.object_fields))
+        lines.append(f"# left out, as most records have an object there: the plain values of {names}")
     return lines
 
 

@@ -14,12 +14,13 @@ from typing import Final
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.sources.csv_layout import ExpectedColumns, create_csv_reader
+from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER, ExpectedColumns, create_csv_reader
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.stacked_tables import StackedTables, find_labeled_sensor_name, join_tables
 
 from .drafted_times import list_time_candidates
 from .late_columns import add_late_columns
+from .register_table import read_table_below_header
 from .sheet import NUMBER_REGEX, CsvSample, has_time_cell, read_csv_sample
 
 _MAX_SEARCHED_LINES: Final = 2_000_000
@@ -33,7 +34,7 @@ def open_table_sample(files: tuple[Path, ...]) -> Iterator[CsvSample]:
     Raises:
         SourceError: A file cannot be read, or has no table.
     """
-    sheet = replace(read_csv_sample(files[0]), files=files)
+    sheet = _read_sample(files)
     first_table = _read_first_of_several_tables(sheet)
     candidates = list_time_candidates(first_table) if first_table and first_table.has_header else []
     if first_table is None or not candidates:
@@ -50,6 +51,32 @@ def open_table_sample(files: tuple[Path, ...]) -> Iterator[CsvSample]:
         joined_files = join_tables(files, source, expected, Path(folder))
         joined = replace(read_csv_sample(joined_files[0]), files=joined_files)
         yield replace(add_late_columns(joined), original_encoding=sheet.encoding)
+
+
+def _read_sample(files: tuple[Path, ...]) -> CsvSample:
+    """Read the sample of the first file, even if its times have no known format. The user can then name them."""
+    try:
+        sheet = replace(read_csv_sample(files[0]), files=files)
+    except SourceError:
+        if table := _read_table_without_known_times(files):
+            return table
+        raise
+    # Spaces are the last delimiter that is tried, and they also split a time such as `May 14 2024`.
+    if sheet.delimiter == WHITESPACE_DELIMITER and not list_time_candidates(sheet):
+        return _read_table_without_known_times(files) or sheet
+    return sheet
+
+
+def _read_table_without_known_times(files: tuple[Path, ...]) -> CsvSample | None:
+    """Return the table below a header if it has numbers but no recognized times, or else None."""
+    try:
+        table = read_table_below_header(files)
+    except SourceError:
+        return None
+    if table is None or any(map(has_time_cell, table.first_data_rows)):
+        return None
+    has_numbers = any(NUMBER_REGEX.fullmatch(cell) for row in table.first_data_rows for cell in row)
+    return table if has_numbers else None
 
 
 def find_sensor_name_above_table(sheet: CsvSample) -> str:

@@ -117,6 +117,8 @@ class DetectedTimeColumns:
     """Why the columns are only a guess, or an empty string."""
     date_order: str = ""
     """The order of the fields, such as `dmy`, if the format had left it open."""
+    has_unknown_format: bool = False
+    """Whether the user has chosen the columns, and their format is neither detected nor given."""
 
 
 def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
@@ -160,13 +162,16 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
 def detect_format_of_columns(sheet: CsvSample, indexes: tuple[int, ...]) -> DetectedTimeColumns:
     """Detect the format of the time columns that the user has chosen: a time, or a date and a time of day."""
     cells = list(filter(None, sheet.column_cells(indexes[0])))
-    times = _detect_column_time_format(indexes[0], cells, "time") or DetectedTimeColumns(indexes, "")
+    unknown = DetectedTimeColumns(indexes, "", has_unknown_format=True)
+    times = _detect_column_time_format(indexes[0], cells, "time") or unknown
     if len(indexes) == 1:
         return times
     date_format = _detect_date_format(times, cells)
     clock_cells = sheet.column_cells(indexes[1])
     clock_format = _detect_time_of_day_format("time", clock_cells) or _detect_time_of_day_format("hour", clock_cells)
-    return DetectedTimeColumns(indexes, f"{date_format} {clock_format}" if date_format and clock_format else "")
+    if times.has_unknown_format or len(indexes) > 2 or not date_format or not clock_format:
+        return unknown
+    return DetectedTimeColumns(indexes, f"{date_format} {clock_format}")
 
 
 def complete_time_columns(
@@ -175,7 +180,13 @@ def complete_time_columns(
     """Return `times` with the order of day and month, and with the zone, unless the user has corrected them."""
     if corrections.time_format:
         has_zone = corrections.time_format.startswith("epoch") or "X" in corrections.time_format
-        times = replace(times, format=corrections.time_format, format_doubt="", values_include_time_zone=has_zone)
+        times = replace(
+            times,
+            format=corrections.time_format,
+            format_doubt="",
+            values_include_time_zone=has_zone,
+            has_unknown_format=False,
+        )
     else:
         times = _add_date_order(times, sheet, corrections.date_order)
     if times.values_include_time_zone:

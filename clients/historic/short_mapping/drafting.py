@@ -15,9 +15,9 @@ from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, MappingPlan, MappingSource, PercentEncoding
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
-from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from .column_units import (
     UNAMBIGUOUS_UNIT_SYMBOLS,
@@ -49,7 +49,7 @@ from .roles import (
     is_missing_value_marker,
 )
 from .row_keys import RowKey, search_row_key
-from .sheet import CsvSample
+from .sheet import NUMBER_REGEX, CsvSample
 from .units import UNIT_IRI_BY_SYMBOL
 
 # In a header these more often mean minimum, horizontal or daily.
@@ -77,9 +77,14 @@ class MappingDraft:
     failure: str = ""
     series_names: tuple[str, ...] = ()
     """The properties or entities that share the only value column, and so may need different units."""
-    first_row: tuple[str, ...] = ()
+    examples: tuple[str, ...] = ()
+    """The first value of each column, or an empty string."""
     states_sensor: bool = False
     """Whether a line above the table names the sensor."""
+    value_columns: tuple[str, ...] = ()
+    """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
+    header_line: int = 0
+    """The number of the line that was taken for the header, or 0 if there is none."""
 
 
 def draft_mapping_from_csv(path: Path) -> str:
@@ -88,25 +93,30 @@ def draft_mapping_from_csv(path: Path) -> str:
     Raises:
         SourceError: The file cannot be read, or has no column of numbers.
     """
-    return draft_mapping(path).text
+    draft = draft_mapping(path)
+    if not draft.value_columns:
+        raise SourceError(f"{path}: {draft.failure}")
+    return draft.text
 
 
 def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> MappingDraft:
     """Draft a mapping for a table, a file of records or a folder, and check that it keeps the rows distinct.
 
     Raises:
-        SourceError: The file cannot be read, has no column of numbers, or lacks a column that `corrections` names.
+        SourceError: The file cannot be read, has no table, or lacks a column that `corrections` names.
     """
     corrections = corrections or DraftCorrections()
     format_ = detect_record_format(path)
     with open_record_sample(path, format_) if format_ else _open_csv_sample(path) as sheet:
         key = search_row_key(sheet.with_plain_names(), corrections)
-    if not key.roles.measurement_columns:
-        lists = ", ".join(map(repr, sheet.list_fields)) if isinstance(sheet, RecordSample) else ""
-        remark = lists and f", and the lists {lists:.200} are not columns"
-        raise SourceError(f"{path}: no column has numbers{remark}: write the mapping by hand")
-    text = _format_draft(sheet, key, path, corrections)
-    failure = _find_failure(sheet, key, text, path)
+    value_columns = tuple(
+        name
+        for name in (sheet.column_names[index] for index in key.roles.measurement_columns)
+        if name not in corrections.ignored_columns
+        and (corrections.value_columns is None or name in corrections.value_columns)
+    )
+    text = _format_draft(sheet, key, path, corrections, value_columns)
+    failure = _find_failure(sheet, key, text, path) if value_columns else _explain_missing_values(sheet, key.roles)
     if failure:
         text = (
             "".join(
@@ -115,34 +125,43 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
             )
             + text
         )
+    header_index = sheet.find_header_index(sheet.split_lines(sheet.lines_above_data))
     return MappingDraft(
         text,
         sheet.column_names,
         key,
         failure,
         series_names=_find_series(sheet, key.roles)[1],
-        first_row=sheet.first_data_rows[0],
+        examples=tuple(_find_example(sheet, index) for index in range(len(sheet.column_names))),
         states_sensor=not key.roles.sensor_columns and bool(find_sensor_name_above_table(sheet)),
+        value_columns=value_columns,
+        header_line=0 if header_index is None else header_index + 1,
     )
+
+
+def _find_example(sheet: CsvSample, index: int) -> str:
+    return next(filter(None, sheet.filled_column_cells(index)), "")
+
+
+def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
+    if roles.measurement_columns:
+        return "all columns of values are left out: choose one"
+    lists = ", ".join(map(repr, sheet.list_fields)) if isinstance(sheet, RecordSample) else ""
+    remark = lists and f", and the lists {lists:.200} are not columns"
+    return f"no column has numbers that look like readings{remark}: choose the columns of values"
 
 
 @contextmanager
 def _open_csv_sample(path: Path) -> Iterator[CsvSample]:
-    with (
-        unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan,
-        ExitStack() as stack,
-    ):
-        unpacked_path = Path(unpacked_plan.sources[0].path)
-        files = tuple(list_visible_files(unpacked_path)) if unpacked_path.is_dir() else (unpacked_path,)
-        if not files:
-            raise SourceError(f"{path}: there is no file or sheet with content")
+    with open_unpacked_files(path, "csv") as (_, files), ExitStack() as stack:
         try:
             sheet = stack.enter_context(open_table_sample(files))
-        except SourceError as error:  # The user does not know the name of an unpacked file.
-            message = str(error).replace(str(files[0]), str(path)) if len(files) == 1 else str(error)
+        except SourceError as error:
             if len(titles := list_visible_sheets(path)) > 1:
-                message += f"; only the first sheet is read, so move the right one of {', '.join(titles)} to the front"
-            raise SourceError(message) from error
+                raise SourceError(
+                    f"{error}; only the first sheet is read, so move the right one of {', '.join(titles)} to the front"
+                ) from error
+            raise
         yield sheet
 
 
@@ -198,7 +217,9 @@ def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> str:
     return f"after the first {preview.checked_rows:,} rows, different rows have the same sensor, property and time"
 
 
-def _format_draft(sheet: CsvSample, key: RowKey, path: Path, corrections: DraftCorrections) -> str:
+def _format_draft(
+    sheet: CsvSample, key: RowKey, path: Path, corrections: DraftCorrections, value_columns: Sequence[str]
+) -> str:
     roles = key.roles
     lines = [
         'base = "http://example.org/"',
@@ -214,7 +235,7 @@ def _format_draft(sheet: CsvSample, key: RowKey, path: Path, corrections: DraftC
         name = sheet.column_names[index]
         unit = _format_chosen_unit(sheet, roles, name, corrections)
         section = _draft_observation_section(sheet, index, roles, used_properties, unit)
-        if name not in corrections.ignored_columns:
+        if name in value_columns:
             lines += ["", *section]
     for indexes, explanation in (
         (roles.unmapped_numeric_columns, "a row has one property"),
@@ -318,6 +339,8 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
     lines = ["[time]", mark_guess(setting, times.column_doubt)]
     if times.format:
         lines.append(mark_guess(f"formats = [{to_toml_string(times.format)}]", times.format_doubt))
+    elif times.has_unknown_format:
+        lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.format.count("y") == 2:
         year = choose_first_year()
         lines.append(mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
@@ -387,6 +410,8 @@ def _draft_observation_section(
             _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),
         ),
     ]
+    if index in roles.text_value_columns:
+        return [*lines, _draft_text_datatype(sheet.distinct_column_cells(index))]
     lines += _quote_legend(sheet, name)
     if suffix:
         lines.append(f"suffix = {to_toml_string(suffix)}")
@@ -399,6 +424,14 @@ def _draft_observation_section(
         lines += _draft_constant_unit(labeled_sheet.column_names[index], unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
     return lines + draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
+
+
+def _draft_text_datatype(cells: Sequence[str]) -> str:
+    values = [cell for cell in cells if not is_missing_value_marker(cell)]
+    if set(values) <= {"true", "false"}:
+        return 'datatype = "boolean"'
+    example = next(cell for cell in values if not NUMBER_REGEX.fullmatch(cell))
+    return mark_guess('datatype = "string"', f"most values are not numbers, such as {example!r:.60}")
 
 
 def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> list[str]:

@@ -46,6 +46,7 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.sources.csv_layout import MAX_PREAMBLE_LINES, WHITESPACE_DELIMITER
+from triplewire.clients.historic.sources.unpacked import remove_compression_suffix
 
 from .descriptions import parse_description_section
 from .names import DEFAULT_PREFIXES, ResourceIriResolver
@@ -141,14 +142,14 @@ def _parse_prefixes(table: ConfigTable) -> dict[str, str]:
 
 def find_format_by_suffix(path: str) -> str:
     """Return the format that the suffix of a path implies, or an empty string."""
-    stem = path.lower().removesuffix(".gz")
+    stem = remove_compression_suffix(path.lower())
     return next((format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), "")
 
 
 def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
     declared_path = table.get_string("path")
-    stem = declared_path.lower().removesuffix(".gz")
+    stem = remove_compression_suffix(declared_path.lower())
     guessed_format = find_format_by_suffix(declared_path)
     may_inspect = declared_path and "://" not in declared_path and "format" not in table and "options" not in table
     if may_inspect and (not guessed_format or (guessed_format == "json" and "iterator" not in table)):

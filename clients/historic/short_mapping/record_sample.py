@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import gzip
 import json
 import re
-import zlib
 from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -28,10 +26,10 @@ from triplewire.clients.historic.plain.record_fields import (
     label_fields,
 )
 from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
-from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
 
 from .record_search import RecordList, find_records
 from .roles import is_missing_value_marker
@@ -56,6 +54,7 @@ class RecordSample(CsvSample):
         labels: A name for each column like the header of a CSV file, from which its role can be guessed.
         geometry_columns: The columns whose cells are GeoJSON geometries.
         list_fields: The fields that are no columns, because they have lists.
+        object_fields: The fields that are no columns, because they have objects more often than values.
     """
 
     source: MappingSource
@@ -64,6 +63,12 @@ class RecordSample(CsvSample):
     labels: tuple[str, ...]
     geometry_columns: tuple[int, ...] = ()
     list_fields: tuple[str, ...] = ()
+    object_fields: tuple[str, ...] = ()
+
+    @property
+    def value_members(self) -> tuple[int, ...]:
+        """The columns whose path ends with `value`."""
+        return tuple(index for index, path in enumerate(self.paths) if _is_value_member(path))
 
     def with_plain_names(self) -> CsvSample:
         """Return the table with the labels as column names, and without the geometries, which name no sensor."""
@@ -81,7 +86,16 @@ class RecordSample(CsvSample):
         )
 
     def find_columns(self, names: Sequence[str]) -> tuple[int, ...]:
-        """Return the indexes of the columns with these paths, even in a table whose column names are labels."""
+        """Return the indexes of the columns with these paths, even in a table whose column names are labels.
+
+        Raises:
+            SourceError: A field does not exist, or has no single values.
+        """
+        for name in names:
+            if name in self.list_fields:
+                raise SourceError(f"{name!r} has lists, and a column has one value in each record")
+            if name in self.object_fields:
+                raise SourceError(f"{name!r} is an object in most records: name one of its members")
         path_names = tuple(format_column_name(path, self.source.format) for path in self.paths)
         return CsvSample(self.delimiter, self.encoding, path_names).find_columns(names)
 
@@ -104,15 +118,8 @@ def open_record_sample(path: Path, format_: str) -> Iterator[RecordSample]:
     Raises:
         SourceError: A file is invalid, has no records, or has a layout that no mapping can read.
     """
-    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), format_),), ())) as plan:
-        unpacked_path = Path(plan.sources[0].path)
-        files = list_visible_files(unpacked_path) if unpacked_path.is_dir() else [unpacked_path]
-        try:
-            sheet = _read_sample(plan.sources[0], files)
-        except SourceError as error:  # The user does not know the folder of the unpacked files.
-            unpacked_name = str(unpacked_path if path.is_dir() or len(files) > 1 else files[0])
-            raise SourceError(str(error).replace(unpacked_name, str(path))) from error
-        yield sheet
+    with open_unpacked_files(path, format_) as (source, files):
+        yield _read_sample(source, files)
 
 
 def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
@@ -186,15 +193,11 @@ def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any
 
 def _read_text(file: Path, format_: str) -> tuple[str, str]:
     """Return a whole document or the first lines of JSON Lines, and the name of the encoding for a mapping."""
-    try:
-        with gzip.open(file) if file.suffix == ".gz" else file.open("rb") as stream:
-            data = (
-                stream.read(MAX_JSON_DOCUMENT_CHARS + 1)
-                if format_ == "json"
-                else b"".join(stream.readlines(_MAX_SEARCHED_CHARS))
-            )
-    except (OSError, EOFError, zlib.error) as error:
-        raise SourceError(f"{file}: {error}") from error
+    with open_source_file(file) as (stream, _):
+        if format_ == "json":
+            data = stream.read(MAX_JSON_DOCUMENT_CHARS + 1)
+        else:
+            data = b"".join(stream.readlines(_MAX_SEARCHED_CHARS))
     if len(data) > MAX_JSON_DOCUMENT_CHARS:
         raise SourceError(
             f"{file}: the document is over {MAX_JSON_DOCUMENT_CHARS >> 20} MiB: draft from a smaller file of its kind"
@@ -235,9 +238,10 @@ def _build_table(
         raise SourceError(f"{file}: there are no records with values")
     if len(all_paths) > _MAX_COLUMNS:
         raise SourceError(f"{file}: the records have over {_MAX_COLUMNS:,} different fields: write the mapping by hand")
-    filled_paths = {path for row in rows for path, value in row.items() if format_cell(value)}
+    filled_counts = Counter(path for row in rows for path, value in row.items() if format_cell(value))
+    filled_paths = set(filled_counts)
     list_paths = {path for row in rows for path, value in row.items() if isinstance(value, list)} - filled_paths
-    parents = {path[:length] for path in all_paths for length in range(1, len(path))} - filled_paths
+    parents = {path for path, count in _count_objects(rows).items() if count > filled_counts[path]}
     paths = _place_units_after_values([path for path in all_paths if path not in list_paths | parents], filled_paths)
     label_by_path = dict(zip(paths, label_fields(paths, records.index_names), strict=True))
     paths.sort(key=lambda path: _rank_sensor_label(label_by_path[path]))
@@ -256,12 +260,25 @@ def _build_table(
         labels=_qualify_misleading_labels([label_by_path[path] for path in paths], cells),
         geometry_columns=tuple(index for index, path in enumerate(paths) if path in geometry_paths),
         list_fields=tuple(format_column_name(path, source.format) for path in all_paths if path in list_paths),
+        object_fields=tuple(format_column_name(path, source.format) for path in filled_counts if path in parents),
     )
+
+
+def _count_objects(rows: Sequence[dict[JsonPathSteps, Any]]) -> Counter[JsonPathSteps]:
+    """Count for each path the flattened records that have an object there."""
+    counts = Counter[JsonPathSteps]()
+    for row in rows:
+        counts.update({path[:length] for path in row for length in range(1, len(path))})
+    return counts
+
+
+def _is_value_member(path: JsonPathSteps) -> bool:
+    return str(path[-1]).lower() == "value"
 
 
 def _place_units_after_values(paths: list[JsonPathSteps], filled_paths: set[JsonPathSteps]) -> list[JsonPathSteps]:
     """Move each `unit` behind the `value` of its object, because the order of members means nothing."""
-    value_by_parent = {path[:-1]: path for path in paths if str(path[-1]).lower() == "value"}
+    value_by_parent = {path[:-1]: path for path in paths if _is_value_member(path)}
     unit_by_value = {
         value_by_parent[path[:-1]]: path
         for path in paths

@@ -13,14 +13,13 @@ from typing import Final
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
     make_unique_column_names,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
-from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from .record_sample import open_record_sample
 from .sheet import NUMBER_REGEX, CsvSample
@@ -41,16 +40,19 @@ def open_register_table(path: Path) -> Iterator[CsvSample]:
         with open_record_sample(path, format_) as records:
             yield records
         return
-    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as plan:
-        unpacked_path = Path(plan.sources[0].path)
-        files = tuple(list_visible_files(unpacked_path)) if unpacked_path.is_dir() else (unpacked_path,)
-        table = _read_table(files) if files else None
+    with open_unpacked_files(path, "csv") as (_, files):
+        table = read_table_below_header(files)
         if table is None:
             raise SourceError(f"{path}: no table was found: a register needs a line of column names, and rows below it")
         yield table
 
 
-def _read_table(files: tuple[Path, ...]) -> CsvSample | None:
+def read_table_below_header(files: tuple[Path, ...]) -> CsvSample | None:
+    """Return the rows below the first line of names in the first of some CSV files, or None if there are none.
+
+    Raises:
+        SourceError: The file cannot be read.
+    """
     encoding = "utf-8"
     try:
         lines = list(islice(read_csv_lines(files[0], encoding, "strict"), _MAX_SAMPLE_LINES))

@@ -82,6 +82,8 @@ class ColumnRoles:
     """The numbers that mean "no value" in this file."""
     sensor_doubt: str = ""
     """Why the sensor's columns are only a guess, or an empty string."""
+    text_value_columns: tuple[int, ...] = ()
+    """The measurement columns that the user has chosen although most of their values are not numbers."""
 
     def find_unit_column(self, value_index: int) -> int | None:
         """Return the column with the unit of a value column.
@@ -103,14 +105,24 @@ class ColumnRoles:
 
 
 def detect_column_roles(
-    sheet: CsvSample, time_indexes: Sequence[int], sensor_columns: tuple[int, ...] | None = None
+    sheet: CsvSample,
+    time_indexes: Sequence[int],
+    sensor_columns: tuple[int, ...] | None = None,
+    *,
+    chosen_values: tuple[int, ...] = (),
+    value_members: tuple[int, ...] = (),
 ) -> ColumnRoles:
     """Guess which CSV columns hold measurements, units, the sensor and the observed property.
 
     The time columns in `time_indexes` are skipped. `sensor_columns` are guessed only if they are None.
+
+    `chosen_values` are measurement columns whatever they contain. They join the guessed ones, but a single one
+    replaces the guess if a column names the property. `value_members` are the columns whose JSON path ends with
+    `value`, which their labels do not show.
     """
     sensor_doubt = ""
-    if sensor_columns is None and (tags := _find_influxdb_tags(sheet)):
+    tags = _find_influxdb_tags(sheet) if sensor_columns is None else ()
+    if tags := tuple(index for index in tags if index not in chosen_values):
         sensor_columns = tags
         sensor_doubt = "the tags of an InfluxDB series name its sensor"
     elif sensor_columns is None and TITLE_FIELD in sheet.column_names:
@@ -122,20 +134,20 @@ def detect_column_roles(
         if index not in (*time_indexes, *(sensor_columns or ()))
         and (any(sheet.column_cells(index)) or _is_late_value_or_unit_column(sheet, index))
     ]
-    values = tuple(index for index in candidates if _is_measurement_column(sheet, index))
+    guessed_values = {index for index in candidates if _is_measurement_column(sheet, index)}
+    values = tuple(sorted(guessed_values.union(chosen_values)))
     texts = [
         index for index in candidates if index not in values and not sheet.column_names[index].startswith("column ")
     ]
     property_column = next(
         (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
     )
+    if len(chosen_values) > 1:
+        property_column = None  # A row that names its property has only one value.
     empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
-    # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
-    # numbers.
-    named_value_columns = tuple(
-        index for index in (*values, *empty) if _VALUE_HEADER_REGEX.fullmatch(sheet.column_names[index])
-    )
-    mapped_values = values if property_column is None else (named_value_columns or values)[:1]
+    mapped_values = values
+    if property_column is not None:
+        mapped_values = chosen_values or _guess_single_value_column(sheet, values, empty, value_members)
     units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     if sensor_columns is None:
         sensor = find_sensor_column(sheet, texts, time_indexes, () if property_column is None else (property_column,))
@@ -165,7 +177,7 @@ def detect_column_roles(
         for index in texts
         if all(map(NUMBER_WITH_SUFFIX_REGEX.fullmatch, filter(None, sheet.column_cells(index))))
     )
-    used = {*values, *units, *numbers_with_suffix, *empty, *sensor_columns, *property_columns}
+    used = {*values, *mapped_values, *units, *numbers_with_suffix, *empty, *sensor_columns, *property_columns}
     return ColumnRoles(
         mapped_values,
         units,
@@ -173,13 +185,39 @@ def detect_column_roles(
         property_columns,
         numbers_with_suffix,
         unmapped_numeric_columns=tuple(index for index in values if index not in mapped_values),
-        empty_columns=tuple(empty) if property_column is None else (),
+        empty_columns=tuple(index for index in empty if index not in values) if property_column is None else (),
         unused_columns=tuple(index for index in candidates if index not in used),
         missing_value_codes=_detect_missing_value_codes(
             [sheet.distinct_column_cells(index) for index in mapped_values]
         ),
         sensor_doubt=sensor_doubt,
+        text_value_columns=tuple(
+            index for index in chosen_values if index not in guessed_values and _has_mostly_text(sheet, index)
+        ),
     )
+
+
+def _guess_single_value_column(
+    sheet: CsvSample, numeric_columns: tuple[int, ...], empty_columns: Sequence[int], value_members: Sequence[int]
+) -> tuple[int, ...]:
+    """Return the column with the value of rows that name their property, or an empty tuple if there is none."""
+    # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
+    # numbers.
+    preferred = [
+        index
+        for index in (*numeric_columns, *empty_columns)
+        if _VALUE_HEADER_REGEX.fullmatch(sheet.column_names[index])
+    ]
+    preferred += [index for index in value_members if index in numeric_columns]
+    # The label of `result.value` is `result`, which is not the header of a measurement.
+    preferred += [index for index in value_members if any(map(NUMBER_REGEX.fullmatch, sheet.column_cells(index)))]
+    return (*preferred, *numeric_columns)[:1]
+
+
+def _has_mostly_text(sheet: CsvSample, index: int) -> bool:
+    cells = [cell for cell in sheet.filled_column_cells(index) if not is_missing_value_marker(cell)]
+    text_count = sum(not NUMBER_REGEX.fullmatch(split_unit_suffix(cell)[0]) for cell in cells)
+    return 2 * text_count > len(cells)
 
 
 def _find_influxdb_tags(sheet: CsvSample) -> tuple[int, ...]:

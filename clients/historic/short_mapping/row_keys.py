@@ -23,6 +23,7 @@ from triplewire.clients.historic.conflicts import (
 from .corrections import DraftCorrections
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns, list_time_candidates
 from .id_columns import is_sensor_or_place_header
+from .record_sample import RecordSample
 from .roles import ColumnRoles, detect_column_roles, is_missing_value_marker
 from .sheet import CsvSample
 
@@ -53,7 +54,11 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
         SourceError: The file cannot be read to its end, or lacks a column that `corrections` names.
     """
     detected = list_time_candidates(sheet)
-    candidates = detected[:_MAX_TIME_CANDIDATES]
+    chosen_indexes = set(sheet.find_columns(corrections.value_columns or ()))
+    candidates = [times for times in detected if chosen_indexes.isdisjoint(times.indexes)][:_MAX_TIME_CANDIDATES]
+    if corrections.sensor_columns:
+        sensor_indexes = set(sheet.find_columns(corrections.sensor_columns))
+        candidates = [times for times in candidates if sensor_indexes.isdisjoint(times.indexes)] or candidates
     if corrections.time_columns:
         indexes = sheet.find_columns(corrections.time_columns)
         same_columns = [times for times in detected if times.indexes == indexes]
@@ -86,11 +91,20 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
 
 
 def _detect_corrected_roles(
-    sheet: CsvSample, time_indexes: Sequence[int], corrections: DraftCorrections
+    sheet: CsvSample,
+    time_indexes: Sequence[int],
+    corrections: DraftCorrections,
+    sensor_indexes: tuple[int, ...] | None = None,
 ) -> ColumnRoles:
-    if corrections.sensor_columns is None:
-        return detect_column_roles(sheet, time_indexes)
-    return detect_column_roles(sheet, time_indexes, sheet.find_columns(corrections.sensor_columns))
+    if corrections.sensor_columns is not None:
+        sensor_indexes = sheet.find_columns(corrections.sensor_columns)
+    return detect_column_roles(
+        sheet,
+        time_indexes,
+        sensor_indexes,
+        chosen_values=tuple(sorted(set(sheet.find_columns(corrections.value_columns or ())))),
+        value_members=sheet.value_members if isinstance(sheet, RecordSample) else (),
+    )
 
 
 def _search_sensor_columns(
@@ -105,11 +119,12 @@ def _search_sensor_columns(
         return key
     is_systematic = key.surplus_values >= _SYSTEMATIC_CONFLICT_FRACTION * len(sheet.all_rows)
     largest_group = max(map(len, groups))
+    reserved_indexes = all_time_indexes.union(sheet.find_columns(corrections.value_columns or ()))
     # Texts come first, so that a sensor gets its name rather than its number.
     cells_by_column = {
         index: cells
         for index in (*roles.unused_columns, *roles.unmapped_numeric_columns, *roles.measurement_columns)
-        if index not in all_time_indexes
+        if index not in reserved_indexes
         and (is_systematic or is_sensor_or_place_header(sheet.column_names[index]))
         and _may_name_sensors(
             sheet, index, cells := [row[index].strip() for row in sheet.all_rows], roles, largest_group
@@ -120,7 +135,7 @@ def _search_sensor_columns(
     if surplus_values > _SYSTEMATIC_CONFLICT_FRACTION * key.surplus_values:
         return key
     names = " and ".join(repr(sheet.column_names[index]) for index in added)
-    roles = detect_column_roles(sheet, time_indexes, (*roles.sensor_columns, *sorted(added)))
+    roles = _detect_corrected_roles(sheet, time_indexes, corrections, (*roles.sensor_columns, *sorted(added)))
     return RowKey(times, replace(roles, sensor_doubt=f"rows with the same time differ in {names}"), surplus_values)
 
 

@@ -1,4 +1,4 @@
-// The form in which the user corrects the broker's draft for a table file: the time, the zone, the sensor and the units.
+// The form in which the user corrects the broker's draft for a table file: the time, the sensor, the values and units.
 
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
@@ -16,12 +16,17 @@ let listCount = 0;
  * `correct` is called with the corrections that the user changes. A value of undefined withdraws a correction.
  */
 export function createSettingsForm(settings, corrections, correct) {
+  // A column that becomes the time or the sensor no longer has values.
+  const correctKey = changes => {
+    const keyColumns = changes.time_columns ?? changes.sensor_columns ?? [];
+    correct({ ...changes, value_columns: corrections.value_columns?.filter(name => !keyColumns.includes(name)) });
+  };
   return el(
     "div",
     { class: "import-settings" },
-    el("div", { class: "field-row" }, ...createTimeFields(settings, correct)),
-    el("div", { class: "field-row" }, ...createSensorFields(settings, correct)),
-    createUnitTable(settings, corrections, correct),
+    el("div", { class: "field-row" }, ...createTimeFields(settings, correctKey)),
+    el("div", { class: "field-row" }, ...createSensorFields(settings, correctKey)),
+    createValueTable(settings, corrections, correct),
   );
 }
 
@@ -92,23 +97,28 @@ function createSensorFields(settings, correct) {
   ];
 }
 
-function createUnitTable(settings, corrections, correct) {
-  const ignored = corrections.ignored_columns ?? [];
+/** Create the table in which the user ticks the columns of values, and gives their units or those of their series. */
+function createValueTable(settings, corrections, correct) {
+  const series = settings.series_names;
+  const listImported = () => corrections.value_columns ?? settings.value_columns;
   const units = suggestions(settings.known_units);
   const createSeriesRow = name => {
     const seriesUnits = corrections.series_units ?? {};
     const unitInput = textInput(
-      `unit ${name}`,
+      `series unit ${name}`,
       Object.hasOwn(seriesUnits, name) ? seriesUnits[name] : "",
       unit => correct({ series_units: { ...corrections.series_units, [name]: unit } }),
       { "aria-label": `Unit of ${name}`, list: units.id, placeholder: "Unknown" },
     );
-    return el("tr", {}, el("td", {}, name), el("td", {}, unitInput));
+    return el("tr", {}, el("td", {}, `Unit of ${name}`), el("td", {}, unitInput));
   };
   const createColumnRow = name => {
-    const isIgnored = ignored.includes(name);
-    const toggle = () =>
-      correct({ ignored_columns: isIgnored ? ignored.filter(other => other !== name) : [...ignored, name] });
+    const isIgnored = !listImported().includes(name);
+    const toggle = () => {
+      // The user may have ticked another column since this table was created.
+      const others = listImported().filter(other => other !== name);
+      correct({ value_columns: checkbox.checked ? [...others, name] : others });
+    };
     const checkbox = el("input", {
       type: "checkbox",
       name: `import ${name}`,
@@ -123,14 +133,15 @@ function createUnitTable(settings, corrections, correct) {
       {
         "aria-label": `Unit of ${name}`,
         list: units.id,
-        disabled: isIgnored,
-        placeholder: isConstant || isIgnored ? "None" : "From a column",
+        hidden: isIgnored || series.length > 0,
+        placeholder: isConstant ? "None" : "From a column",
       },
     );
     return el("tr", {}, el("td", {}, el("label", {}, checkbox, name)), el("td", {}, unitInput));
   };
-  const { series_names: series, value_columns: columns } = settings;
-  const rows = series.length ? series.map(createSeriesRow) : columns.map(createColumnRow);
+  const keyColumns = [...settings.time_columns, ...settings.sensor_columns];
+  const columns = settings.columns.filter(name => !keyColumns.includes(name) || listImported().includes(name));
+  const rows = [...columns.map(createColumnRow), ...series.map(createSeriesRow)];
   const headings = ["Values", "Unit"].map(text => el("th", { scope: "col" }, text));
   return el(
     "div",

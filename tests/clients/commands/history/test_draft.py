@@ -54,13 +54,13 @@ def summarize(text):
 
 
 def test_bad_answers_are_asked_again():
-    text = draft_on_terminal(["", "Europe/Rom", "Europe/Rome", "9", "place", "1", "time", "rh"])
+    text = draft_on_terminal(["when", "", "", "Europe/Rom", "Europe/Rome", "9", "place", "1", "time", "rh"])
     assert summarize(text) == ("Europe/Rome", {"column": "place_of_it"}, ["rh"])
     assert "# guess:" not in text
 
 
 def test_empty_answers_accept_the_sensor_and_the_columns():
-    text = draft_on_terminal(["UTC", "", "", ""])
+    text = draft_on_terminal(["", "UTC", "", "", ""])
     assert summarize(text) == ("UTC", "sensor/lab", ["temp", "rh"])
     assert "# guess:" not in text
 
@@ -71,6 +71,49 @@ def test_options_replace_the_questions_with_and_without_a_terminal(capsys):
     assert summarize(text) == ("+01:00", "sensor/roof%20top", ["temp"])
     assert cli.run(["import", "draft", "lab.csv", *options]) == 0
     assert capsys.readouterr() == (text, "")
+
+
+def test_answers_and_options_overrule_every_guess(capsys):
+    Path("lab.csv").write_text(
+        "sent,taken,gate,entries,temp\n"
+        "2024-07-09T08:00Z,Jul 01 2024 12h,7.5,0031690,21.5\n"
+        "2024-07-09T09:00Z,Jul 01 2024 13h,7.5,0031715,22.5\n"
+    )
+    pattern = "MMM dd yyyy HH'h'"
+    text = draft_on_terminal(["taken", pattern, "UTC", "gate", "entries"])
+    assert summarize(text) == ("UTC", {"column": "gate"}, ["entries"])
+    assert tomllib.loads(text)["time"] == {"column": "taken", "formats": [pattern], "zone": "UTC"}
+    options = ["--time-column", "taken", "--time-format", pattern, "--zone", "UTC"]
+    assert cli.run(["import", "draft", "lab.csv", *options, "--sensor-column", "gate", "--column", "entries"]) == 0
+    assert capsys.readouterr() == (text, "")
+
+
+def test_file_without_guessed_values_needs_a_choice(capsys):
+    Path("lab.csv").write_text("time,entries\n2024-07-01T12:00Z,0031690\n2024-07-01T13:00Z,0031715\n")
+    assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 1
+    assert "--column" in capsys.readouterr().err
+    assert summarize(draft_on_terminal(["", "", "", "entries"]))[2] == ["entries"]
+
+
+@pytest.mark.parametrize(("content", "other_kind"), [(READINGS, "--as register"), (REGISTER, "--as readings")])
+def test_guessed_kind_names_the_option_for_the_other(content, other_kind, capsys):
+    Path("lab.csv").write_text(content)
+    assert cli.run(["import", "draft", "lab.csv"]) == 0
+    assert other_kind in capsys.readouterr().err
+
+
+def test_glob_is_drafted_and_its_mapping_reads_all_files(capsys):
+    Path("hall.csv").write_text(READINGS)
+    assert cli.run(["import", "draft", "*.csv", "--out", "m.toml", "--column", "rh"]) == 0
+    assert summarize(Path("m.toml").read_text())[1] == {"column": "$file"}
+    assert capsys.readouterr().out.count("hasSimpleResult") == 4
+
+
+def test_failed_draft_names_the_line_that_it_took_for_the_header(capsys):
+    rows = "".join(f"2024-02-{day}T00:00Z,1.5\n" for day in (28, 30, 31))
+    Path("lab.csv").write_text("remark\n" * 76 + f"time,t\n{rows}")
+    assert cli.run(["import", "draft", "lab.csv"]) == 0
+    assert " 77 " in capsys.readouterr().err
 
 
 def test_nothing_is_asked_that_the_file_states():
@@ -93,7 +136,7 @@ def test_files_of_a_folder_can_name_the_sensors():
     Path("rooms").mkdir()
     for name in ("lab", "hall"):
         Path(f"rooms/{name}.csv").write_text(READINGS)
-    assert summarize(draft_on_terminal(["UTC", "", ""], file="rooms"))[1] == {"column": "$file"}
+    assert summarize(draft_on_terminal(["", "UTC", "", ""], file="rooms"))[1] == {"column": "$file"}
 
 
 @pytest.mark.slow
@@ -113,6 +156,9 @@ def test_nothing_is_asked_if_a_stream_is_redirected(stream):
     [
         (["--zone", "Mars"], 2),
         (["--column", "time"], 2),
+        (["--column", "nothing"], 2),
+        (["--time-column", "nothing"], 1),
+        (["--time-column", "time", "--as", "register"], 2),
         (["--sensor", " "], 2),
         (["--sensor", "a", "--sensor-column", "place_of_it"], 2),
         (["--sensor-column", "nothing"], 1),

@@ -106,7 +106,7 @@ def test_mapping_is_drafted_from_windows_1252_utf_16_and_gzipped_csv_files(tmp_p
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        (b"", "no table was found"),
+        (b"", "no file or sheet with content"),
         (b"Dear Ann,\nthe roof is warm.\n", "no table was found"),
         (b"t,b\n2024-01-01,x\n2024-01-02,y\n", "no table was found|no column has numbers"),
         (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "not text"),

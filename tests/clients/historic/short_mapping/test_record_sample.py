@@ -161,7 +161,7 @@ def test_corrections_name_fields_by_their_paths(tmp_path):
         ("a.json", '[{"time": 1},\n]', "line 2.*comma"),
         ("a.json", '[{"time": 1, "time": 2}]', "'time' twice"),
         ("a.json", "[]", "no records"),
-        ("a.json", "", "empty"),
+        ("a.json", "", "no file or sheet with content"),
         ("a.json", "<html>Too many requests</html>", "not JSON"),
         ("a.json", f"// exported\n{json.dumps(ROWS)}", "comment"),
         ("a.txt", f"```json\n{json.dumps(ROWS)}\n```", "```"),
