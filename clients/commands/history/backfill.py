@@ -5,20 +5,26 @@ from __future__ import annotations
 import os
 import sys
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import click
 
+from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.historic.loading.backfill import PointUploader, find_history
+from triplewire.clients.historic.loading.history_keys import find_disjoint_keys
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
+from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping, plan_points
+from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
 from .progress import progress_bar
+from .terminal import print_warning
 
 _OPTIONS_FOR_QUADS = ("engine", "graph", "chunk_ms", "chunk_min", "chunk_max")
 _MAX_PRINTED_EDITS = 10
@@ -70,6 +76,7 @@ class HistoryDestination:
         if pace.restart_from_beginning:
             progress_file.save(START_POSITION)
         with self.broker.create_client() as client, self.broker.create_recorder(origin) as recorder:
+            self._warn_of_disjoint_keys(client, files)
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)
             uploader = PointUploader(editor, self.points.key_columns, pace.retry_timeout_s, on_edits=recorder.add_edits)
@@ -79,6 +86,15 @@ class HistoryDestination:
                     uploader.upload_parts(files, progress_file, on_progress)
             finally:  # A user who interrupts a wrong import needs to know what it has replaced.
                 print(*self._summarize(uploader, time.monotonic() - started_at), sep="\n", file=sys.stderr)
+
+    def _warn_of_disjoint_keys(self, client: SparqlClient, files: NQuadsPartFiles) -> None:
+        with suppress(BrokerRefused):  # A limit on reads must not stop an import.
+            if examples := find_disjoint_keys(client, self.name, files.read_lines()):
+                print_warning(
+                    f"this import shares no key with the history {self.name}, so it starts new series. It has keys "
+                    f"such as {examples.backfill_key:.300}, and the history such as {examples.history_key:.300}. "
+                    "If they should be the same, run `triplewire import undo`, and correct the mapping"
+                )
 
     def _summarize(self, uploader: PointUploader, duration_s: float) -> list[str]:
         result = uploader.result

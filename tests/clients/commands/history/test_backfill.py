@@ -35,13 +35,14 @@ observation = [
   { property = "note", value = "note", datatype = "string" },
 ]
 """
+HISTORY_NAMES = ("quads", "direct", "resumed", "keys")
 TSV = "text/tab-separated-values"
 
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory):
     folder = tmp_path_factory.mktemp("broker")
-    (folder / "broker.toml").write_text("".join(HISTORY.format(name=name) for name in ("quads", "direct", "resumed")))
+    (folder / "broker.toml").write_text("".join(HISTORY.format(name=name) for name in HISTORY_NAMES))
     broker = RunningBroker.start(f"--config={folder}/broker.toml", f"--data={folder}/data", memory=False)
     yield broker.http
     broker.kill()
@@ -151,6 +152,31 @@ def test_later_value_for_a_point_wins_and_is_reported(url, run, tmp_path, option
         assert client.edit_history("resumed").delete(end="2002-01-01").deleted == 1
 
     assert json.loads((tmp_path / "report.json").read_text())["conflicts"]["observations"] == 1
+
+
+@pytest.mark.parametrize(
+    "options", [pytest.param((), id="spark", marks=pytest.mark.slow), pytest.param(("--no-spark",), id="plain")]
+)
+def test_import_that_shares_no_key_with_its_history_warns(url, run, tmp_path, capsys, *, options, monkeypatch, request):
+    if not options:
+        request.getfixturevalue("shared_spark")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setattr("triplewire.clients.sparql.ROWS_PER_DOWNLOADED_PAGE", 1)
+
+    def read_warning(*stations):
+        rows = "".join(f"{station},2101-01-01,1,,,\n" for station in stations)
+        (tmp_path / "data.csv").write_text(f"station,time,t,h,n,note\n{rows}", encoding="utf-8")
+        assert run("--history", "keys", *options) == 0
+        return capsys.readouterr().err.partition("WARNING")[2].partition("\n")[0]
+
+    assert not read_warning("São")  # the history is empty
+    warning = read_warning("north")
+    assert "<http://example.org/sensor/north>" in warning
+    assert "<http://example.org/sensor/São>" in warning
+    assert not read_warning("São")
+    assert not read_warning("A", "north", "z")
+    with SparqlClient(url) as client:
+        assert client.edit_history("keys").delete(start="2000-01-01").deleted == 4
 
 
 @pytest.mark.slow

@@ -1,0 +1,65 @@
+"""Compares the keys of a backfill with those of its history, to notice a mapping that names the sensors differently."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final, NamedTuple
+
+from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
+from triplewire.clients.sparql import SparqlClient
+from triplewire.jsap.values import Iri
+
+# Without an end, a read of the last points would leave out keys that only have forecasts.
+_END_OF_TIME: Final = "9999-01-01"
+
+
+class KeyExamples(NamedTuple):
+    """A key of a backfill and a key of a history, each as terms in N-Triples."""
+
+    backfill_key: str
+    history_key: str
+
+
+def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[bytes]) -> KeyExamples | None:
+    """Return an example of each side if both have keys and share none. `lines` are the backfill's rows of TSV.
+
+    Raises:
+        ClientError: The history cannot be read.
+    """
+    keys = map(_get_key, lines)
+    first_key = next(keys, None)
+    if first_key is None:
+        return None
+    # Usually the first key is known. Then neither the rest of the backfill nor that of the history is read.
+    first_term = first_key.partition(b"\t")[0].decode()
+    if first_term.startswith("<") and first_key in _read_keys(client, history_name, Iri(first_term[1:-1])):
+        return None
+    history_keys = _read_keys(client, history_name)
+    history_example = next(history_keys, None)
+    if history_example is None or not {first_key, *keys}.isdisjoint(chain([history_example], history_keys)):
+        return None
+    return KeyExamples(_format_key(first_key), _format_key(history_example))
+
+
+def _read_keys(client: SparqlClient, history_name: str, first_term: Iri | None = None) -> Iterator[bytes]:
+    """Yield all keys of a history, or those that start with a term."""
+    pages = client.download_points(
+        history_name,
+        TSV_RESULTS_FORMAT.media_type,
+        key=first_term,
+        last=1,
+        end=_END_OF_TIME,
+        on_missing=lambda _: None,
+    )
+    for page in pages:
+        yield from map(_get_key, page.splitlines()[1:])
+
+
+def _get_key(line: bytes) -> bytes:
+    """Return a row without its last two columns, which are the time and the value."""
+    return line.rsplit(b"\t", 2)[0]
+
+
+def _format_key(key: bytes) -> str:
+    return key.decode().replace("\t", " ")
