@@ -38,6 +38,9 @@ _archive_option = click.option(
     required=True,
     help="The --out of `archive write`.",
 )
+_as_of_option = click.option(
+    "--as-of", type=TimeParam(), help="Select what the broker held at this time.  [everything ever observed]"
+)
 
 
 @click.group()
@@ -196,7 +199,7 @@ def _resolve_if_local(path: str) -> str:
 @click.option("--graph", metavar="IRI", help="Select from this graph only.")
 @click.option("--from", "start", type=TimeParam(), required=True, help="Start, inclusive.")
 @click.option("--to", "end", type=TimeParam(), default="now", show_default=True, help="End, exclusive.")
-@click.option("--as-of", type=TimeParam(), help="Select what the broker held at this time.  [everything ever observed]")
+@_as_of_option
 @click.option(
     "--within",
     type=DurationParam(),
@@ -264,6 +267,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     show_default=True,
     help="End; hours and days that end later are left out.",
 )
+@_as_of_option
 @click.option(
     "--every",
     type=click.Choice(["hour", "day"]),
@@ -306,6 +310,9 @@ def rollup(  # noqa: PLR0917 - one for each option
     """Load hourly or daily values of an archive into a broker, as observations with their provenance.
 
     Repeating the command changes only the values that late observations have affected.
+
+    Observations count even if they were deleted later. --as-of now leaves out those of an undone import, but also
+    those that retention has deleted. A period that has no observations left keeps the values of an earlier run.
     """
     graph = resolve_graph_option(graph, url if out is None else None, access)
     session = spark.start_session()

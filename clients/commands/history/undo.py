@@ -36,6 +36,9 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     The command knows the imports that you have made on this machine. It keeps the readings that the broker had before
     an import, those that your other imports have stated too, and the descriptions of sensors.
 
+    An archive keeps the readings that an import has put into the dataset, and archives their removal too. To leave
+    them out, run `archive write` again, and give --as-of now to `archive query` and `archive rollup`.
+
     After an interruption, run the same command again.
     """
     records = ImportLog(os.environ).list_records()
@@ -47,6 +50,7 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
         return
     if unknown := set(ids) - {record.id for record in records}:
         raise click.UsageError(f"there is no import {min(unknown)}; `triplewire import undo` lists the imports")
+    changes_dataset = any(record.history is None for record in records if record.id in ids)
     with LoadDestination(url, None, None, None, access).create_client() as client:
         # The newest comes first, so that no readings are handed to an import that is undone next.
         for record in reversed(records.copy()):
@@ -56,6 +60,8 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
                 record.remove()
                 records.remove(record)
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
+    if changes_dataset:
+        print("note: an archive still counts these readings, unless you read it with --as-of now", file=sys.stderr)
 
 
 def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient) -> str:

@@ -30,7 +30,7 @@ from triplewire.clients.historic.parts.parts import write_nquads_part_files
 from triplewire.clients.sparql import SparqlClient
 
 from .archive import Archive
-from .slices import UNIX_EPOCH, ArchiveQueryFilter, downsample, format_iri_term, select_archived_values
+from .slices import UNIX_EPOCH, ArchiveQueryFilter, check_as_of, downsample, format_iri_term, select_archived_values
 
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 ALL_STATISTIC_NAMES: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
@@ -98,20 +98,24 @@ def compute_rollups(
 ) -> ComputedRollups:
     """Compute statistics of the sensor values for each hour or day that lies completely in `selection`.
 
-    A period is included only if it ended at least `grace` before the archive's last change.
+    A period is included only if it ended at least `grace` before the archive's last change, and before `as_of`.
 
     Raises:
-        HistoryError: There is no archive.
+        HistoryError: There is no archive, or it starts after `as_of`.
         ValueError: An IRI is invalid.
     """
     period = timedelta(hours=1) if rollup.period == "hour" else timedelta(days=1)
+    archive_start = archive.read_history_start_time()
+    check_as_of(selection, archive_start)
     end = min(selection.end, read_last_change_time(archive) - grace)
+    if selection.as_of is not None:
+        end = min(end, selection.as_of - grace)
     complete_periods = replace(
         selection,
         start=_floor_to_period(selection.start + period - timedelta(microseconds=1), period),
         end=_floor_to_period(end, period),
     )
-    rows = select_archived_values(archive.read_changes(), complete_periods, archive.read_history_start_time().date())
+    rows = select_archived_values(archive.read_changes(), complete_periods, archive_start.date())
     # The samples are cached because a load reads them twice: to delete outdated results, and to write the parts.
     return ComputedRollups(
         downsample(rows, rollup.period).cache(), replace(rollup, archive_urn=archive.require_manifest().name)

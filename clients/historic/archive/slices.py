@@ -86,10 +86,7 @@ def query_archive(
         ValueError: An IRI is invalid.
     """
     archive_start = archive.read_history_start_time()
-    if selection.as_of is not None and selection.as_of < archive_start:
-        raise HistoryError(
-            f"the archive begins at {archive_start.isoformat()}: earlier states of the dataset are unknown"
-        )
+    check_as_of(selection, archive_start)
     with translate_spark_errors():
         rows = select_archived_values(archive.read_changes(), selection, archive_start.date())
         if every is None:
@@ -97,6 +94,14 @@ def query_archive(
         else:
             rows = downsample(rows, every).orderBy("start", "sensor", "property")
         return ArchiveQueryResults(rows.columns, _iter_rows_translating_errors(rows.toLocalIterator()))
+
+
+def check_as_of(selection: ArchiveQueryFilter, archive_start: datetime) -> None:
+    """Raise `HistoryError` if `selection` asks for a state of the dataset from before the archive's start."""
+    if selection.as_of is not None and selection.as_of < archive_start:
+        raise HistoryError(
+            f"the archive begins at {archive_start.isoformat()}: earlier states of the dataset are unknown"
+        )
 
 
 def _iter_rows_translating_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:

@@ -149,6 +149,11 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
     assert rows(broker, query)[:2] == sorted([f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"])
     assert len(rows(broker, query)) == 4
 
+    update(broker, "DELETE WHERE { :o4 ?p ?o }")
+    assert run_history("archive", "--url", broker.http, "--out", archive, "--once") == 0
+    assert run_history(*rollup, "--as-of", "now") == 0
+    assert rows(broker, query) == loaded
+
     parts = tmp_path / "parts"
     parts.mkdir()
     (parts / "manifest.json").write_bytes(PartsManifest(()).to_json())  # Earlier output is replaced.

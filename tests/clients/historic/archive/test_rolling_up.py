@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.config import JournalConfig
@@ -14,6 +16,7 @@ from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.archive.archiving import ArchiveSettings, JournalArchiver
 from triplewire.clients.historic.archive.rollups import RollupSettings, compute_rollups, read_last_change_time
 from triplewire.clients.historic.archive.slices import ArchiveQueryFilter
+from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.lexical import SOSA
 
@@ -49,3 +52,10 @@ def test_hourly_statistics_omit_partial_hours_and_hours_still_open_for_late_data
     assert rollups.settings.archive_urn == archive.require_manifest().name
     assert len(list(rollups.iter_observation_values())) == 15
     rollups.close()
+
+    earlier = replace(selection, as_of=NOON + timedelta(hours=3, minutes=10))
+    rollups = compute_rollups(archive, earlier, rollups.settings, timedelta(hours=1))
+    assert [row.start.astimezone(UTC).hour for row in rollups.statistics_per_period.collect()] == [13]
+    rollups.close()
+    with pytest.raises(HistoryError):
+        compute_rollups(archive, replace(selection, as_of=NOON - timedelta(days=1)), rollups.settings, timedelta(0))
