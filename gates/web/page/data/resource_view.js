@@ -39,6 +39,27 @@ let showsExactTerms = false; // stays as it is from one resource to the next
 
 const listValues = rows => [...new Set(rows.map(({ value }) => value.value))];
 
+/** Create the link that opens an http or https IRI of another site in a new tab. Return null for any other IRI. */
+function createOutsideLink(iri) {
+  if (!/^https?:\/\//i.test(iri) || !isValidIri(iri) || !URL.canParse(iri)) return null;
+  const { href, host, origin } = new URL(iri);
+  if (origin === location.origin) return null;
+  const description = `Open ${host} in a new tab`;
+  return el(
+    "a",
+    {
+      class: "button quiet",
+      href,
+      target: "_blank",
+      rel: "noopener noreferrer",
+      title: description,
+      "aria-label": description,
+    },
+    icon("Link"),
+    el("span", {}, "Open"),
+  );
+}
+
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
   /** @param onViewInstances Called with the number of instances, if the resource is a class and the user asks for them. */
@@ -143,6 +164,7 @@ export class ResourceView {
         { class: "resource-iri" },
         el("code", { class: "muted" }, this.iri),
         copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" }),
+        createOutsideLink(this.iri),
       ),
     );
   }
