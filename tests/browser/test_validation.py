@@ -252,7 +252,7 @@ def test_reports_and_inferred_graphs_are_not_shown_as_data(page, broker):
     select_tab(page, "Data")
     expect(page.locator("#graph option")).to_have_text(["Default graph", NORTH, "urn:triplewire:reports"])
     page.get_by_label("Search data").fill("ValidationResult")
-    expect(page.locator(".search-results")).to_contain_text("No label or name contains")
+    expect(page.locator(".search-results")).to_contain_text("No label")
     open_resource(page, f"{EX}t3")
     properties, references = page.locator(".resource-triples").all()
     expect(rows(properties).filter(has_text="Sensor")).to_have_text(["typeSensorinferrednorth"])

@@ -2,7 +2,7 @@
 // Accepting a term also inserts the declaration of its prefix, unless the broker has that prefix.
 
 import { selectRows } from "../api/broker.js";
-import { buildLabelQuery } from "../data/resource_search.js";
+import { buildLabelQuery } from "../data/resource_search_queries.js";
 import { languageRank } from "../rdf/labels.js";
 import {
   abbreviateIri,

@@ -1,0 +1,58 @@
+// The queries of the search for resources. The broker has no index of texts, so each query reads all its candidates.
+
+import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
+import { LABEL_PATTERN } from "../rdf/labels.js";
+import { isValidIri, knownPrefixes } from "../rdf/prefixes.js";
+import { inAnyGraph } from "./dataset_statistics.js";
+import { splitWords, writeIriPattern, writeTextPattern } from "./resource_search_patterns.js";
+import { writeVocabularyTest } from "./vocabularies.js";
+
+export const MAX_ROWS = 200;
+const MAX_CANDIDATES = 5000; // a query stops after this many matches, and ranks those
+const FETCHED_CONTEXT_CHARS = 500; // on either side of a match, because a literal can have megabytes
+
+/** Build the query for the resources with a label that contains each word of a text, as ?resource ?property ?label. */
+export const buildLabelQuery = (text, condition = "true") =>
+  buildRankedQuery(
+    `${LABEL_PATTERN} FILTER((!BOUND(?graph) || ?graph != <${DASHBOARDS_GRAPH}>) && ${condition})`,
+    splitWords(text).map(writeTextPattern),
+  );
+
+/** Build the query for the resource that a whole IRI or prefixed name stands for. Return null for any other text. */
+export function buildIriQuery(text) {
+  const iri = text.replace(/^([\w.-]+):/, (scheme, prefix) => knownPrefixes().get(prefix) ?? scheme);
+  if (!isValidIri(iri) || !URL.canParse(iri)) return null;
+  return `SELECT (<${iri}> AS ?resource) { ${inAnyGraph(`{ <${iri}> ?p ?o } UNION { ?s ?p <${iri}> }`)} } LIMIT 1`;
+}
+
+/** Build the query for the resources with a local name that contains each word of a text. */
+export function buildLocalNameQuery(text) {
+  const patterns = splitWords(text).map(writeIriPattern);
+  // REPLACE is much slower than REGEX, so it gets only the IRIs that have the first word near their end.
+  return buildRankedQuery(
+    `{ { SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
+      FILTER(isIRI(?resource) && REGEX(STR(?resource), ${JSON.stringify(`${patterns[0]}[^#/:]*.?$`)})) }
+    BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`,
+    patterns,
+  );
+}
+
+/** Build the query for any literal that contains each word of a text. ?excerpt is its part around the first word. */
+export function buildLiteralQuery(text) {
+  const patterns = splitWords(text).map(writeTextPattern);
+  const fromFirstWord = JSON.stringify(`${patterns[0]}.*`);
+  return `SELECT ?resource ?property ?excerpt {
+    { ${buildRankedQuery(`${inAnyGraph("?resource ?property ?label")} FILTER(isLiteral(?label))`, patterns)} }
+    BIND(STRLEN(REPLACE(STR(?label), ${fromFirstWord}, "", "s")) - ${FETCHED_CONTEXT_CHARS} AS ?start)
+    BIND(SUBSTR(STR(?label), IF(?start > 0, ?start, 1), ${2 * FETCHED_CONTEXT_CHARS}) AS ?excerpt)
+  } ORDER BY STRLEN(STR(?label)) ?excerpt`;
+}
+
+/** Build the query for the solutions of a graph pattern whose ?label matches each regular expression, shortest first. */
+function buildRankedQuery(graphPattern, patterns) {
+  const matchesAll = patterns.map(pattern => `REGEX(STR(?label), ${JSON.stringify(pattern)})`).join(" && ");
+  return `SELECT ?resource ?property ?label {
+    { SELECT DISTINCT ?resource ?property ?label { ${graphPattern} FILTER(isIRI(?resource) && ${matchesAll}) }
+      LIMIT ${MAX_CANDIDATES} }
+  } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${MAX_ROWS}`;
+}
