@@ -24,6 +24,7 @@ from triplewire.clients.historic.parts.sorting import (
     choose_sample_fraction,
 )
 from triplewire.clients.historic.plain.preview import add_separating_columns
+from triplewire.clients.historic.sources.csv_layout import BINARY_ROW_HINT
 from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 from .conflicts import ValueConflicts
@@ -107,9 +108,11 @@ class MappingPreview:
 
     def describe_rejections(self) -> list[str]:
         """Return an explanation of each rejected row."""
-        return [
-            f"{'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}" for row in self.rejected_rows
-        ]
+        descriptions = []
+        for row in self.rejected_rows:
+            cause = "; ".join(row["why"]) or ", ".join(row["reasons"])
+            descriptions.append(cause if BINARY_ROW_HINT in row["why"] else f"{cause}: {row['raw'][:80]}")
+        return descriptions
 
 
 def preview_mapping(

@@ -25,7 +25,7 @@ from triplewire.clients.historic.plan import (
     TermMap,
     list_field_references,
 )
-from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT
+from triplewire.clients.historic.sources.csv_layout import BINARY_ROW_HINT, CONTROL_CHARACTER_REGEX, UNCLOSED_QUOTE_HINT
 from triplewire.clients.historic.sources.table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -170,14 +170,16 @@ def _store_group_validity(builder: RdfTermColumnBuilder, rule: QuadMappingRule, 
 def _collect_rejection_messages(table: SourceTable, explanations: list[Column]) -> Column:
     """Return an array of the distinct messages that explain why a source row was rejected.
 
-    A CSV line that cannot be parsed also gets a hint about unclosed quotes.
+    A CSV line that cannot be parsed also gets a hint about unclosed quotes, and binary data gets its own.
     """
     if table.mapping_source.format == "csv" and not table.mapping_source.multiline:
         explanations = [
             *explanations,
             F.when(F.col(PARSE_ERROR_COLUMN) == RowRejectionReason.BAD_LINE.value, UNCLOSED_QUOTE_HINT),
         ]
-    return _collect_distinct_texts(explanations)
+    has_bad_encoding = F.col(PARSE_ERROR_COLUMN) == RowRejectionReason.BAD_ENCODING.value
+    is_binary = has_bad_encoding & F.col(RAW_TEXT_COLUMN).rlike(CONTROL_CHARACTER_REGEX.pattern)
+    return _collect_distinct_texts([*explanations, F.when(is_binary, BINARY_ROW_HINT)])
 
 
 def _collect_distinct_texts(texts: list[Column]) -> Column:

@@ -21,7 +21,7 @@ from triplewire.clients.historic.plan import (
     MappingSource,
     RowRejectionReason,
 )
-from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT
+from triplewire.clients.historic.sources.csv_layout import BINARY_ROW_HINT, CONTROL_CHARACTER_REGEX, UNCLOSED_QUOTE_HINT
 from triplewire.clients.historic.sources.origins import format_file_uri
 
 from .evaluation import MappedRow, RowEvaluator, SourceMapper
@@ -53,6 +53,8 @@ def map_selected_rows(
     for index, row in enumerate(rows):
         if row.fault is None:
             yield row, mapper.map_row(row.cells, is_second_hour=index in second_hour_indexes)
+        elif row.fault is RowRejectionReason.BAD_ENCODING and CONTROL_CHARACTER_REGEX.search(row.text):
+            yield row, MappedRow(reasons={row.fault}, explanations=[BINARY_ROW_HINT])
         else:
             is_bad_csv = row.fault is RowRejectionReason.BAD_LINE and source.format == "csv" and not source.multiline
             yield row, MappedRow(reasons={row.fault}, explanations=[UNCLOSED_QUOTE_HINT] if is_bad_csv else [])

@@ -24,7 +24,7 @@ from triplewire.clients.historic.plan import (
     list_field_references,
 )
 from triplewire.clients.historic.register import IN_REGISTER, describe_repeated_things
-from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
+from triplewire.clients.historic.sources.csv_layout import BINARY_ROW_HINT, find_columns_used_by_mapping
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
 
 from .evaluation import Quad, SourceMapper
@@ -177,7 +177,8 @@ def _add_source(
 
 
 def _describe_rejection(row: SourceRow, source: MappingSource, cause: str) -> str:
-    return f"{source.origins.find_short_name(row.file)}:{row.line}: {cause}: {row.text[:_MAX_ROW_TEXT_CHARS]}"
+    message = f"{source.origins.find_short_name(row.file)}:{row.line}: {cause}"
+    return message if cause == BINARY_ROW_HINT else f"{message}: {row.text[:_MAX_ROW_TEXT_CHARS]}"
 
 
 def _find_conflicts(

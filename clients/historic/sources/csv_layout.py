@@ -42,10 +42,12 @@ UNCLOSED_QUOTE_HINT: Final = "a quoted cell does not end in a quote; if cells ha
 NOT_TEXT_PROBLEM: Final = (
     "the file is not text, so it cannot be CSV: save a spreadsheet as .xlsx, and unpack any archive other than zip"
 )
+CONTROL_CHARACTER_REGEX: Final = re.compile(r"[\x00-\x08\x0e-\x1f]")
+BINARY_ROW_HINT: Final = "the row has binary data"
+"""The explanation for a row with a bad encoding and a control character. Messages show it in place of the row."""
 _BINARY_SIGNATURE_CHARS: Final = 64
 MAX_PREAMBLE_LINES: Final = 200
 _MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
-_CONTROL_CHARACTER_REGEX: Final = re.compile(r"[\x00-\x08\x0e-\x1f]")
 _MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
@@ -156,7 +158,7 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
 
 def _has_many_control_characters(text: str) -> bool:
     """Return whether a text has more kinds of control characters than delimiters and frames explain."""
-    return len(set(_CONTROL_CHARACTER_REGEX.findall(text))) > _MAX_KINDS_OF_CONTROL_CHARACTERS
+    return len(set(CONTROL_CHARACTER_REGEX.findall(text))) > _MAX_KINDS_OF_CONTROL_CHARACTERS
 
 
 def count_required_cells(columns: Sequence[str], used_names: Collection[str], delimiter: str) -> int:

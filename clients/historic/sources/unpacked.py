@@ -297,7 +297,7 @@ def _expand(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Conten
                 name = f"{number}-{name}"
             names.add(name)
             if member.file_size:
-                with io.BufferedReader(cast("io.RawIOBase", archive.open(member))) as stream:
+                with cast("io.BufferedReader", archive.open(member)) as stream:
                     inner = _Content(stream, f"{content.original}/{member.filename}", folder / name)
                     yield from _expand(inner, depth + 1, is_flat=is_flat)
 

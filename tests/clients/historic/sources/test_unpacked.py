@@ -154,6 +154,22 @@ def test_binary_file_is_refused_if_the_mapping_names_the_columns(tmp_path):
         preview_files(write_source(tmp_path, {"a.csv": bytes(range(256))}, mapping))
 
 
+@pytest.mark.parametrize("engine", ENGINES)
+def test_binary_row_is_rejected_without_being_shown(tmp_path, request, engine):
+    mapping = write_source(
+        tmp_path,
+        {"a.jsonl": b"\xff\x01secret\n"},
+        MAPPING.replace('"csv"', '"jsonl"').replace(', encoding = "windows-1252"', ""),
+    )
+    if engine == "spark":
+        from triplewire.clients.historic.mapping_run import preview_mapping
+
+        (description,) = preview_mapping(request.getfixturevalue("spark"), mapping, {}).describe_rejections()
+    else:
+        (description,) = preview_files(mapping).rejections
+    assert "secret" not in description
+
+
 def test_files_that_spark_decompresses_are_read_in_place(tmp_path):
     contents = {"a.csv": TABLE, "b.csv.gz": gzip.compress(TABLE), "c.csv.bz2": bz2.compress(TABLE)}
     (source,) = write_source(tmp_path, contents).sources
