@@ -118,10 +118,10 @@ def test_upload_without_guessed_values_offers_its_columns(tmp_path):
 
 @pytest.mark.parametrize(("text_count", "is_column"), [(1, False), (9, True)])
 def test_majority_decides_whether_a_member_is_an_object(tmp_path, text_count, is_column):
-    scales = ["none"] * text_count + [{"high": 1.5}] * (10 - text_count)
+    scales = ["linear"] * text_count + [{"high": 1.5}] * (10 - text_count)
     rows = [{"id": f"g{number}", "scale": scale} for number, scale in enumerate(scales)]
     rows += [{"id": f"h{number}"} for number in range(20)]  # Records without the member have no vote.
     (tmp_path / "data.json").write_text(json.dumps(rows))
     response = preview_upload(tmp_path / "data.json", DraftCorrections(kind="register"))
     assert ("scale" in response["settings"]["columns"]) == is_column
-    assert (len(response["things"]), response["rejected"]) == (30, 0)
+    assert (len(response["things"]), response["rejected"]) == (30, 1 if is_column else 0)
