@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.clients.sparql import SparqlClient
-from triplewire.jsap.values import Iri
 
 # Without an end, a read of the last points would leave out keys that only have forecasts.
 _END_OF_TIME: Final = "9999-01-01"
@@ -33,7 +32,7 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
         return None
     # Usually the first key is known. Then neither the rest of the backfill nor that of the history is read.
     first_term = first_key.partition(b"\t")[0].decode()
-    if first_term.startswith("<") and first_key in _read_keys(client, history_name, Iri(first_term[1:-1])):
+    if first_term.startswith("<") and first_key in _read_keys(client, history_name, first_term[1:-1]):
         return None
     history_keys = _read_keys(client, history_name)
     history_example = next(history_keys, None)
@@ -42,12 +41,12 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
     return KeyExamples(_format_key(first_key), _format_key(history_example))
 
 
-def _read_keys(client: SparqlClient, history_name: str, first_term: Iri | None = None) -> Iterator[bytes]:
-    """Yield all keys of a history, or those that start with a term."""
+def _read_keys(client: SparqlClient, history_name: str, first_iri: str | None = None) -> Iterator[bytes]:
+    """Yield all keys of a history, or those that start with an IRI."""
     pages = client.download_points(
         history_name,
         TSV_RESULTS_FORMAT.media_type,
-        key=first_term,
+        key=first_iri,
         last=1,
         end=_END_OF_TIME,
         on_missing=lambda _: None,
