@@ -16,8 +16,8 @@ HTTP_PROTOCOL_KEY = "sparql11protocol"
 SUBSCRIBE_PROTOCOL_KEY = "sparql11seprotocol"
 URL_SCHEMES_BY_PROTOCOL = {HTTP_PROTOCOL_KEY: ("http", "https"), SUBSCRIBE_PROTOCOL_KEY: ("ws", "wss")}
 HTTP_METHODS_BY_OPERATION = {
-    "query": ("GET", "POST", "URL_ENCODED_POST"),
-    "update": ("POST", "URL_ENCODED_POST"),
+    "query": ("GET", "POST", "URL_ENCODED_POST", "URLENCODED_POST"),
+    "update": ("POST", "URL_ENCODED_POST", "URLENCODED_POST"),
 }
 RESPONSE_FORMATS_BY_OPERATION = {"query": ("JSON", "XML", "CSV"), "update": ("JSON", "HTML")}
 
@@ -50,9 +50,10 @@ def build_http_endpoint(operation: str, protocol: JsonMembers, host: str | None)
     scheme = "https" if protocol_name == "https" else "http"
     settings = get_object(protocol, operation, HTTP_PROTOCOL_KEY)
     path = get_string(settings, "path", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "/sparql"
+    method = get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "URL_ENCODED_POST"
     return Endpoint(
         _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL_KEY),
-        (get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "URL_ENCODED_POST").upper(),
+        method.upper().replace("URLENCODED", "URL_ENCODED"),  # the SEPA article's Listing 13 has the first spelling
         (get_string(settings, "format", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "JSON").upper(),
     )
 

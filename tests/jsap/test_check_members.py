@@ -63,9 +63,12 @@ def test_unknown_protocol_method_format_or_scheme_is_an_error():
     ]
     assert _strings(problems) == [
         "error: queries.Q.sparql11protocol.protocol: 'ftp' is not one of http, https, jena_api, jena-api",
-        "error: queries.Q.sparql11protocol.query.method: 'PUT' is not one of GET, POST, URL_ENCODED_POST",
+        (
+            "error: queries.Q.sparql11protocol.query.method: 'PUT' is not one of "
+            "GET, POST, URL_ENCODED_POST, URLENCODED_POST"
+        ),
         "error: queries.Q.sparql11protocol.query.format: 'YAML' is not one of JSON, XML, CSV",
-        "error: queries.Q.sparql11protocol.update.method: 'GET' is not one of POST, URL_ENCODED_POST",
+        "error: queries.Q.sparql11protocol.update.method: 'GET' is not one of POST, URL_ENCODED_POST, URLENCODED_POST",
         "error: queries.Q.sparql11seprotocol.availableProtocols.ws.scheme: 'http' is not one of ws, wss",
         "error: queries.Q.sparql11seprotocol.protocol: 'wss' is not one of ws",
     ]

@@ -22,6 +22,7 @@ from triplewire.jsap.endpoints import Endpoint, build_http_endpoint, build_subsc
             {"port": "8001", "query": {"path": "secure/query"}},
             Endpoint("http://h:8001/secure/query", "URL_ENCODED_POST", "JSON"),
         ),
+        ({"query": {"method": "URLENCODED_POST"}}, Endpoint("http://h:8000/sparql", "URL_ENCODED_POST", "JSON")),
         ({"query": {"path": "/query "}}, Endpoint("http://h:8000/query", "URL_ENCODED_POST", "JSON")),
     ],
 )

@@ -71,6 +71,12 @@ def test_sepa_endpoint_jpar_file_sets_the_remote_store_urls_and_http_methods(tmp
     assert (store.query_method, store.update_method) == ("POST", "URL_ENCODED_POST")
 
 
+def test_method_may_be_spelled_as_in_the_sepa_article(tmp_path):
+    protocol = ENDPOINT["sparql11protocol"] | {"update": {"path": "/update", "method": "URLENCODED_POST"}}
+    store = load(endpoint_jpar=write(tmp_path, ENDPOINT | {"sparql11protocol": protocol}), environment={}).store
+    assert store.update_method == "URL_ENCODED_POST"
+
+
 @pytest.mark.parametrize("protocol", ["jena-api", "jena_api"])
 def test_in_memory_endpoint_selects_the_embedded_store(tmp_path, protocol):
     document = {"host": "in-memory", "sparql11protocol": {"protocol": protocol}}
