@@ -63,17 +63,57 @@ def test_years_are_recognized_by_datatype_or_query(call, name, datatype, sparql,
         ({"year": YEARS, "n": COUNTS}, {"value": "year"}, "bar"),
         ({"year": YEARS, "n": COUNTS, "sold": COUNTS}, {}, "column"),
         ({"year": YEARS, "mean": [1.5, 2.5, 2, 1]}, {}, "line"),
-        ({"year": YEARS, "kind": "abab", "n": COUNTS}, {}, "line"),
+        ({"year": YEARS, "kind": "abab", "n": COUNTS}, {}, "column"),
+        ({"year": [2020, 2020, 2021, 2021], "kind": "abab", "n": COUNTS}, {}, "line"),
         ({"year": YEARS, "painting": "abcd", "height": COUNTS}, {}, "bar"),
         ({"year": [2020, 2020, 2021, 2021], "month": [1, 2, 1, 2], "n": COUNTS}, {}, "bar"),
     ],
 )
-def test_only_one_series_of_counts_becomes_columns(call, columns, options, chart_type):
+def test_counts_become_columns_if_they_are_one_series_or_have_empty_years(call, columns, options, chart_type):
     terms = {
         name: [literal(value, None if isinstance(value, str) else "decimal") for value in values]
         for name, values in columns.items()
     }
     assert plan_chart(call, "", terms, **options)["type"] == chart_type
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("kinds", "options"), [("abcd", {}), ("ab", {"type": "line"})])
+def test_lines_of_counts_are_interrupted_at_empty_years(call, kinds, options):
+    columns = {
+        "year": [literal(year) for _ in kinds for year in YEARS],
+        "kind": [literal(kind, None) for kind in kinds for _ in YEARS],
+        "n": [literal(count) for _ in kinds for count in COUNTS],
+    }
+    plan = plan_chart(call, "SELECT ?year ?kind (COUNT(*) AS ?n) {}", columns, **options)
+    assert plan["type"] == "line"
+    points = {1850: 1200, 1851: 3, 1852: None, 1855: 1999, 1856: None, 1900: 40}
+    assert [dict(series["points"]) for series in plan["panels"][0]["items"]] == [points] * len(kinds)
+
+
+def test_lines_that_the_user_chose_join_other_whole_numbers(call):
+    plan = plan_chart(call, "", {"year": map(literal, YEARS), "population": map(literal, COUNTS)}, type="line")
+    assert dict(plan["panels"][0]["items"][0]["points"]) == dict(zip(YEARS, COUNTS, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("datatype", "times", "has_gap"),
+    [
+        ("gYearMonth", ["2023-01", "2023-02", "2023-03", "2023-04"], False),
+        ("gYearMonth", ["2023-01", "2023-02", "2023-03", "2023-05"], True),
+        ("date", ["2023-01-01", "2023-04-01", "2023-07-01", "2023-10-01"], False),
+        ("date", ["2023-09-23", "2023-09-24", "2023-09-25", "2023-09-26"], False),  # the page's clocks change
+        ("date", ["2023-01-01", "2023-01-03", "2023-01-06", "2023-01-08"], True),
+        ("dateTime", [f"2023-01-01T00:{minute}:00Z" for minute in ("00", "15", "30", "45")], False),
+        ("dateTime", [f"2023-01-01T{hour}:00:00Z" for hour in (10, 11, 13, 14)], True),
+    ],
+)
+def test_only_counts_become_columns_if_another_period_is_empty(call, datatype, times, has_gap):
+    columns = {"t": [literal(time, datatype) for time in times], "v": list(map(literal, COUNTS))}
+    assert plan_chart(call, "SELECT ?t (count(*) AS ?v) {}", columns)["type"] == ("column" if has_gap else "line")
+    readings = plan_chart(call, "SELECT ?t ?v {}", columns)
+    assert readings["type"] == "line"
+    assert [value for _, value in readings["panels"][0]["items"][0]["points"]] == COUNTS
 
 
 @pytest.mark.parametrize(

@@ -7,11 +7,12 @@
 // of a record (?observation next to a repeating ?sensor). Both tables have the same shape, so names must decide. If the
 // names do not, the chart has bars or unconnected points, because only a line claims that its points belong together.
 //
-// Years are times too. Counts by year are drawn as columns, because a line would bridge the years that have no row.
+// Years are times too. Counts get columns or interrupted lines, so as not to bridge the periods that have no row.
 
 import { shortName } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { classifyColumns, lastWord } from "./columns.js";
+import { findGaps, findPeriod, hasWholeNumbers, isCountVariable } from "./counts.js";
 import { findYearVariable, isRanking, readYear } from "./years.js";
 
 export const CHART_TYPES = [
@@ -22,6 +23,7 @@ export const CHART_TYPES = [
 const MAX_PANELS = 8;
 const MAX_BARS = 300; // in each panel
 const MAX_SERIES = 50; // in each panel
+const MAX_COLUMN_SERIES = 3; // more columns side by side are too thin to tell apart
 const MIN_TIMES_PER_THING = 1.5; // on average, for a history
 const MIN_DISTINCT_TIME_SHARE = 0.9; // a series with more repeated times mixes several sources
 const MIN_LOG_INTERVAL_MS = 60_000;
@@ -40,7 +42,8 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  * @returns `panels`, each { id, variable, unit, hasOwnUnit, items }, where an item is a bar { row, value } or a series
  *   { id, row, points }; the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
  *   `incompleteRowCount`, the number of rows that lack a number or a time; `hasTime`, whether a time axis is possible;
- *   and `hasYears`, whether the times of the points are years instead of milliseconds.
+ *   and `hasYears`, whether the times of the points are years instead of milliseconds. A panel of counts also has
+ *   their `period`, and its series have a point with the value null wherever a line must be interrupted.
  */
 export function planChart(variables, rows, options = {}, sparql = "") {
   const { type, keys, columns, hasTime, hasYears } = chooseLayout(variables, rows, options, sparql);
@@ -68,7 +71,14 @@ export function planChart(variables, rows, options = {}, sparql = "") {
           : buildSeries(unitRows, keys, row => readTime(row[columns.time]), variable),
     }));
   });
-  const hasColumns = hasYears && type === "line" && options.type !== "line" && panels.every(isSeriesOfCounts);
+  const mayGuess = options.type !== "line";
+  // Whole numbers by year are taken for counts, unless the user has asked for lines.
+  const holdsCounts = ({ variable, items }) =>
+    items.every(hasWholeNumbers) && ((hasYears && mayGuess) || isCountVariable(variable, sparql));
+  const countPanels = type === "line" ? panels.filter(holdsCounts) : [];
+  for (const panel of countPanels) panel.period = findPeriod(panel.items, hasYears);
+  const hasColumns = type === "line" && mayGuess && suitsColumns(panels, hasYears);
+  if (!hasColumns) countPanels.forEach(interruptLines);
   return {
     type: hasColumns ? "column" : type,
     hasTime,
@@ -83,8 +93,16 @@ export function planChart(variables, rows, options = {}, sparql = "") {
   };
 }
 
-const isSeriesOfCounts = ({ items }) =>
-  items.length === 1 && items[0].points.every(([, value]) => Number.isInteger(value) && value >= 0);
+/** Return whether all panels have a few series of counts, with empty periods or with a single series by year. */
+function suitsColumns(panels, hasYears) {
+  if (!panels.every(({ period, items }) => period && items.length <= MAX_COLUMN_SERIES)) return false;
+  if (hasYears && panels.every(({ items }) => items.length === 1)) return true;
+  return panels.some(({ period, items }) => items.some(series => findGaps(series, period).length > 0));
+}
+
+function interruptLines({ period, items }) {
+  for (const series of items) series.points = series.points.concat(findGaps(series, period));
+}
 
 /** Return { type, keys, columns, hasTime, hasYears }. Years become the time axis if the rows have no finer time. */
 function chooseLayout(variables, rows, options, sparql) {

@@ -7,7 +7,6 @@ import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
 import { ValueFormat } from "./value_format.js";
-import { findYearStep } from "./years.js";
 
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -32,7 +31,7 @@ export class ChartView extends DrawingView {
       plan,
       panels.map(panel => this.describePanel(panel, panels)),
     );
-    panels.forEach(({ items, variable }, panelIndex) => {
+    panels.forEach(({ items, variable, period }, panelIndex) => {
       const nameColumns = { keys, time: hasBars && columns.time };
       const names = nameRows(
         items.map(({ row }) => row),
@@ -46,7 +45,7 @@ export class ChartView extends DrawingView {
       }));
       this.charts[panelIndex].show(
         hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)),
-        type === "column" ? { barWidth: findYearStep(items[0].points.map(([year]) => year)) } : {},
+        type === "column" ? { barWidth: period } : {},
       );
     });
     const limit = describeLimit(panels.flatMap(({ items }) => items).length, itemCount, hasBars ? "bars" : "series");

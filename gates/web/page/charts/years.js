@@ -38,7 +38,7 @@ function isLikelyYear(term) {
 }
 
 /** Return the local names of the properties that bind a variable, and the tokens of the expressions that do. */
-function listSources(tokens, name) {
+export function listSources(tokens, name) {
   return tokens.flatMap((token, index) => {
     if (token.kind !== "variable" || token.text.slice(1) !== name) return [];
     const previous = tokens[index - 1];
