@@ -1,4 +1,4 @@
-"""The reading of shapes and the grouping of places, apart from any drawing."""
+"""The reading of shapes, and the grouping and coloring of places, apart from any drawing."""
 
 from __future__ import annotations
 
@@ -170,3 +170,40 @@ def test_painted_pixel_has_the_color_of_the_nearest_dot_of_the_highest_rank(call
             expected += [max(claims)[2], 0, 0, 255] if claims else [0, 0, 0, 0]
     assert call("map/dot_raster", paint, *dots) == expected
     assert call("map/dot_raster", paint, *reversed(dots)) == expected
+
+
+def color_places(call, values, **options):
+    """Return the level of each value's color, and the texts at the ends of the legend's scale."""
+    expression = """(([values, options]) => {
+        const datatype = "http://www.w3.org/2001/XMLSchema#double";
+        const rows = values.map(value => ({ v: { type: "literal", datatype, value: String(value) } }));
+        const places = rows.map(row => ({ row }));
+        const [scale] = new it.Marks(places, ["v"], rows, options, () => "").renderLegend(false);
+        const ends = [1, 3].map(index => scale.children[index].textContent.replace(/\\s/, " "));
+        return [places.map(place => it.summarize([place]).level), ends];
+    })(arguments)"""
+    return call("map/marks", expression, values, options)
+
+
+@pytest.mark.quick
+def test_outliers_get_the_colors_of_the_ends_of_the_scale(call):
+    levels, ends = color_places(call, [-999, *range(11), 9999])
+    assert levels == pytest.approx([0, *(value / 10 for value in range(11)), 1])
+    assert ends == ["≤ 0", "≥ 10"]
+
+
+@pytest.mark.parametrize(
+    ("values", "options", "ends"),
+    [
+        (list(range(101)), {}, ["0", "100"]),
+        ([1, 2, 3, 900], {}, ["1", "900"]),
+        ([0] * 50 + [1], {}, ["0", "1"]),
+        ([0] * 300 + [*range(1, 11), 900], {}, ["0", "≥ 10"]),
+        ([*range(80), *range(901, 921)], {}, ["0", "≥ 915"]),
+        ([*range(11), 900], {"warnAbove": "50"}, ["0", "50"]),
+        ([-900, *range(11)], {"warnAbove": "8"}, ["≤ 0", "8"]),
+        ([-900, *range(11)], {"warnAbove": "-5"}, ["-900", "-5"]),
+    ],
+)
+def test_scale_of_colors_leaves_out_only_a_few_far_values_and_keeps_limits(call, values, options, ends):
+    assert color_places(call, values, **options)[1] == ends

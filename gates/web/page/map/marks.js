@@ -6,6 +6,7 @@ import { ValueFormat } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { plainValue, termToNumber } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
+import { findUsualRange } from "./color_range.js";
 
 const MAX_UNIT_CHOICES = 50;
 const MAX_MARKER_CHARACTERS = 6;
@@ -18,7 +19,11 @@ export const MARKER_CHOICES = [
 
 /** Names, values and colors of the places of one drawing. */
 export class Marks {
-  /** Give each place its `value`. Those in the chosen unit also get a `level` from 0 to 1, and an exceeded `limit`. */
+  /**
+   * Give each place its `value`. Those in the chosen unit also get a `level`, and an exceeded `limit`.
+   *
+   * The levels 0 and 1 are the ends of the scale of colors. Only an outlier has a level beyond them.
+   */
   constructor(places, variables, rows, options, textOf) {
     const columns = classifyColumns(variables, rows);
     const variable = columns.numbers.includes(options.value) ? options.value : columns.values[0];
@@ -39,10 +44,15 @@ export class Marks {
     if (chosenId || unitIds.length > 1 || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: "" };
     this.coloredPlaces = placesByUnit.get(chosenId ?? unitIds[0] ?? "") ?? [];
     this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {});
-    this.extent = findExtent(this.coloredPlaces.map(({ value }) => value));
+    const values = this.coloredPlaces.map(({ value }) => value);
+    this.extent = findExtent(values);
     // The scale of colors ends at the limits, because values beyond them have the color of their limit.
     const clamp = value => this.format.findExceededLimit(value)?.value ?? value;
-    const [min, max] = (this.scale = this.extent.map(clamp));
+    this.fullScale = this.extent.map(clamp);
+    const usualScale = findUsualRange(values).map((end, side) =>
+      this.format.findExceededLimit(this.extent[side]) ? this.fullScale[side] : clamp(end),
+    );
+    const [min, max] = (this.scale = usualScale[0] < usualScale[1] ? usualScale : this.fullScale);
     for (const place of this.coloredPlaces) {
       place.level = max > min ? (clamp(place.value) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
       place.limit = this.format.findExceededLimit(place.value);
@@ -96,17 +106,25 @@ export class Marks {
 
   /** Render the entries of the legend. */
   renderLegend(explainsCounts) {
-    const { format, coloredPlaces, scale } = this;
+    const { format, coloredPlaces, scale, fullScale } = this;
     const entry = (...children) => el("span", { class: "entry" }, ...children);
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
+    const renderEnd = (side, sign, formatValue) =>
+      scale[side] === fullScale[side]
+        ? el("span", {}, formatValue(scale[side]))
+        : el(
+            "span",
+            { title: `Values as far as ${formatValue(fullScale[side])} have this color` },
+            `${sign}\u00a0${formatValue(scale[side])}`,
+          );
     const limits = coloredPlaces.length ? format.limits : [];
     return [
       coloredPlaces.some(({ limit }) => !limit) &&
         entry(
           el("span", { class: "name" }, this.variable),
-          el("span", {}, format.formatNumber(scale[0])),
+          renderEnd(0, "≤", value => format.formatNumber(value)),
           el("span", { class: "ramp" }),
-          el("span", {}, format.appendUnit(format.formatNumber(scale[1]))),
+          renderEnd(1, "≥", value => format.appendUnit(format.formatNumber(value))),
         ),
       ...limits.map(limit =>
         entry(
@@ -123,25 +141,27 @@ export class Marks {
   }
 }
 
+/** Return the level of the color for a level that may be beyond the scale. */
+export const limitLevel = level => Math.max(0, Math.min(1, level));
+
 const describeLimit = ({ word, amount }) => `${word.toLowerCase()} ${amount}`;
 
 /**
  * Return { subject, count, limits, level } for places that share a marker or a shape.
  *
  * The mark stands for the `count` places that are beyond a limit, or else for those that have a color, or else for all.
- * If that is one place, it is the `subject`. `level` is the mean of the levels.
+ * If that is one place, it is the `subject`. `level` is the mean of the levels, limited to the range 0 to 1.
  */
 export function summarize(places) {
   const coloredPlaces = places.filter(({ level }) => level !== undefined);
   const exceedingPlaces = coloredPlaces.filter(({ limit }) => limit);
   const subjects = [exceedingPlaces, coloredPlaces, places].find(list => list.length > 0);
+  const meanLevel = coloredPlaces.reduce((sum, { level }) => sum + level, 0) / coloredPlaces.length;
   return {
     subject: subjects.length === 1 ? subjects[0] : null,
     count: subjects.length,
     limits: [...new Set(exceedingPlaces.map(({ limit }) => limit))].sort((a, b) => b.direction - a.direction),
-    level: coloredPlaces.length
-      ? coloredPlaces.reduce((sum, { level }) => sum + level, 0) / coloredPlaces.length
-      : null,
+    level: coloredPlaces.length ? limitLevel(meanLevel) : null,
   };
 }
 
