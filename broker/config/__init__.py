@@ -29,6 +29,7 @@ from .problems import ProblemCollector, remove_invalid_sections
 from .schema import build_section
 from .sections import (
     Config,
+    DatasetConfig,
     FollowConfig,
     HttpConfig,
     IdempotencyConfig,
@@ -58,6 +59,7 @@ from .validation import ValidationConfig
 __all__ = [
     "AlarmConfig",
     "Config",
+    "DatasetConfig",
     "FollowConfig",
     "HistoryConfig",
     "HttpConfig",

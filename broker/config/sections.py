@@ -206,6 +206,15 @@ class SparqlConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DatasetConfig:
+    """The texts that present the dataset on the page and in the service description."""
+
+    title: str = ""
+    description: str = ""
+    license: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SchedulerConfig:
     """Settings of the scheduler's queues, the reader processes and background evaluation."""
 
@@ -395,6 +404,7 @@ class Config:
     retention: dict[str, RetentionConfig] = field(default_factory=dict)
     history: dict[str, HistoryConfig] = field(default_factory=dict)
     summaries: dict[str, SummaryConfig] = field(default_factory=dict)
+    dataset: DatasetConfig = field(default_factory=DatasetConfig)
     map: MapConfig = field(default_factory=MapConfig)
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)

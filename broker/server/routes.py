@@ -6,7 +6,7 @@ from dataclasses import astuple
 from functools import partial
 from typing import TYPE_CHECKING
 
-from triplewire.broker.config import Config, PathsConfig
+from triplewire.broker.config import Config, DatasetConfig, PathsConfig
 from triplewire.broker.replication import restricted_writes
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
@@ -74,7 +74,8 @@ def create_in_process_gates(broker: Broker) -> HostedGates:
     router = Router(config.http, config.limits, authority, _create_pages(broker, ""))
     for part in broker.applier.parts:
         part.add_in_process_routes(router)
-    router.add_route(paths.query, query.QueryGate(broker.engine.scheduler, config.limits), query.METHODS, None)
+    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset)
+    router.add_route(paths.query, query_gate, query.METHODS, None)
     update_gate = broker.gate_wrappers.add_tracing(_create_update_gate(broker))
     router.add_route(paths.update, update_gate, update.METHODS, None)
     websocket_gate = WebSocketGate(
@@ -112,7 +113,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         quotas=broker.quotas,
         logins=HttpLogins(authority, access_control.passwords, create_cookie_policy(config)),
     )
-    query_gate = query.QueryGate(broker.engine.scheduler, config.limits)
+    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset)
     update_gate = _create_update_gate(broker)
     store = broker.engine.embedded_store
     digests = None if store is None else DigestReader(store.dataset.graph_digests)
@@ -243,6 +244,7 @@ def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
         session_path=broker.access_control.session_path,
         validates=bool(broker.config.validation.shapes),
         has_alarms=any(alarm.is_enabled for alarm in broker.config.alarms.values()),
+        describes_dataset=broker.config.dataset != DatasetConfig(),
         map_config=broker.config.map,
         has_own_streams=any(
             stream.kind != "none" and stream != Config().streams.get(name)

@@ -11,7 +11,8 @@ from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
 from .graph_store import GraphStoreGate
-from .query import QueryGate, asks_for_service_description, send_service_description
+from .query import QueryGate
+from .service_description import asks_for_service_description, send_service_description
 from .update import SPARQL_UPDATE, UpdateGate
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
@@ -40,7 +41,7 @@ class QueryAndUpdateGate:
             await self._graph_gate.serve(request, response)
         elif asks_for_service_description(request):
             request.client_access.require_scope(Scope.QUERY)
-            await send_service_description(request, response, accepts_updates=True)
+            await send_service_description(request, response, self._query_gate.dataset_config, accepts_updates=True)
         elif "update" in request.url_parameters():
             raise MalformedRequest("an update must be sent by POST, not in the URL (SPARQL 1.1 Protocol 2.2)")
         else:

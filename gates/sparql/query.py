@@ -10,12 +10,8 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import lru_cache
 from typing import Any, Protocol, TypeVar
-from urllib.parse import quote
 
-import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
-
-from triplewire.broker.config import LimitsConfig
+from triplewire.broker.config import DatasetConfig, LimitsConfig
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
@@ -28,15 +24,11 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.text_files import BOM
-from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.media import (
-    GRAPH_FORMATS,
     JSON_RESULTS_FORMAT,
     N_QUADS,
-    RESULTS_FORMATS,
     TSV_RESULTS_FORMAT,
     ResponseFormat,
-    bare_media_type,
     formats_for_query,
     negotiate_response_format,
 )
@@ -49,6 +41,7 @@ from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, acc
 
 from .format_parameter import FORMAT_PARAMETER, find_requested_format
 from .request_log import log_request
+from .service_description import asks_for_service_description, send_service_description
 
 _ResultT = TypeVar("_ResultT")
 
@@ -57,25 +50,6 @@ METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _DISCONNECT_CHECK_DELAY_S = 0.05
 _SUCCESS_LOG_FORMAT = "query ok %.1fms"
 _VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
-_SERVICE_DESCRIPTION_NAMESPACE = "http://www.w3.org/ns/sparql-service-description#"
-_RDF_TYPE = NamedNode(f"{RDF}type")
-_SERVICE_DESCRIPTION_PREFIXES = {
-    "sd": _SERVICE_DESCRIPTION_NAMESPACE,
-    "formats": "http://www.w3.org/ns/formats/",
-}
-_ADVERTISED_RESULT_FORMATS = (
-    "SPARQL_Results_JSON",
-    "SPARQL_Results_XML",
-    "SPARQL_Results_CSV",
-    "SPARQL_Results_TSV",
-    "Turtle",
-    "N-Triples",
-    "RDF_XML",
-    "JSON-LD",
-    "N3",
-    "TriG",
-    "N-Quads",
-)
 
 
 class QueryResponseBody(Protocol):
@@ -98,9 +72,10 @@ class QueryResponseBody(Protocol):
 
 
 class QueryGate:
-    """The HTTP handler for SPARQL queries."""
+    """The HTTP handler for SPARQL queries. `dataset_config` goes into the service description."""
 
-    def __init__(self, scheduler: Scheduler, limits: LimitsConfig) -> None:
+    def __init__(self, scheduler: Scheduler, limits: LimitsConfig, dataset_config: DatasetConfig) -> None:
+        self.dataset_config = dataset_config
         self._scheduler = scheduler
         self._limits = limits
 
@@ -111,7 +86,7 @@ class QueryGate:
             BrokerError: The request failed before the response started.
         """
         if asks_for_service_description(request):
-            await send_service_description(request, response, accepts_updates=False)
+            await send_service_description(request, response, self.dataset_config, accepts_updates=False)
             return
         if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
             request.has_query_size_limit = True
@@ -365,71 +340,3 @@ def _build_query(sparql: str, parameters: UrlParameters, access: Access) -> Quer
 
 def _get_dataset_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return parameters.get_all("default-graph-uri"), parameters.get_all("named-graph-uri")
-
-
-assert len(_ADVERTISED_RESULT_FORMATS) == len(RESULTS_FORMATS) + len(GRAPH_FORMATS)
-
-
-def _service_description_iri(name: str) -> NamedNode:
-    return NamedNode(_SERVICE_DESCRIPTION_NAMESPACE + name)
-
-
-def build_service_description(endpoint: str, languages: tuple[str, ...]) -> list[Triple]:
-    """Return the triples that describe the service at `endpoint` (Service Description, 3)."""
-    service = BlankNode("service")
-    dataset = BlankNode("dataset")
-    graph = BlankNode("graph")
-    triples = [
-        Triple(service, _RDF_TYPE, _service_description_iri("Service")),
-        Triple(service, _service_description_iri("endpoint"), NamedNode(endpoint)),
-        Triple(service, _service_description_iri("defaultDataset"), dataset),
-        Triple(dataset, _RDF_TYPE, _service_description_iri("Dataset")),
-        Triple(dataset, _service_description_iri("defaultGraph"), graph),
-        Triple(graph, _RDF_TYPE, _service_description_iri("Graph")),
-    ]
-    triples += [
-        Triple(service, _service_description_iri("supportedLanguage"), _service_description_iri(language))
-        for language in languages
-    ]
-    triples.append(Triple(service, _service_description_iri("feature"), _service_description_iri("EmptyGraphs")))
-    for name in _ADVERTISED_RESULT_FORMATS:
-        format_ = NamedNode(_SERVICE_DESCRIPTION_PREFIXES["formats"] + name)
-        triples.append(Triple(service, _service_description_iri("resultFormat"), format_))
-        if not name.startswith("SPARQL"):
-            triples.append(Triple(service, _service_description_iri("inputFormat"), format_))
-    return triples
-
-
-def asks_for_service_description(request: HttpRequest) -> bool:
-    """Return whether the request is a GET without parameters (Service Description, 2)."""
-    return request.method in {"GET", "HEAD"} and not request.url_parameters().pairs
-
-
-def _is_browser_navigation(accept: str | None) -> bool:
-    """Return whether Accept is a browser's. Java's default also prefers HTML, and RDF libraries list RDF as well."""
-    media_types = {bare_media_type(entry) for entry in (accept or "").split(",")}
-    lists_rdf = any(format_.media_type in media_types for format_ in GRAPH_FORMATS)
-    return {"text/html", "application/xhtml+xml"} <= media_types and not lists_rdf
-
-
-async def send_service_description(request: HttpRequest, response: HttpResponse, *, accepts_updates: bool) -> None:
-    """Send the service description as RDF, or redirect a browser to the query editor.
-
-    `accepts_updates` says whether this path also accepts updates.
-
-    Raises:
-        NotAcceptable: The client accepts none of the RDF formats.
-    """
-    if _is_browser_navigation(request.header("accept")):
-        editor_path = f"{quote(request.scope.get('root_path', ''))}/#query"
-        await response.send(303, None, b"", [("Location", editor_path), *_VARY_ACCEPT_HEADERS])
-        return
-    format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
-    assert isinstance(format_.oxigraph_format, RdfFormat)
-    languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if accepts_updates else ()))
-    body = pyoxigraph.serialize(
-        build_service_description(request.url, languages),
-        format=format_.oxigraph_format,
-        prefixes=_SERVICE_DESCRIPTION_PREFIXES,
-    )
-    await response.send(200, format_.content_type, body or b"", [("Vary", "Accept")])

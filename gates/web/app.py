@@ -50,6 +50,7 @@ def create_application(
     warning: str = "",
     validates: bool = False,
     has_alarms: bool = False,
+    describes_dataset: bool = False,
     map_config: MapConfig | None = None,
     has_own_streams: bool = False,
     session_path: str = "",
@@ -69,6 +70,8 @@ def create_application(
         warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
         has_alarms: Whether the settings have an alarm rule. Only then does the web interface have the tab Alarms.
+        describes_dataset: Whether the settings describe the dataset. The page itself is public, so the web interface
+            reads the texts from the service description, with the user's rights.
         map_config: The background of the maps in the web interface.
         has_own_streams: Whether the settings define streams. Otherwise the tab Streams is in a menu.
         session_path: The path below which the web interface starts sessions, if the broker has them.
@@ -83,6 +86,7 @@ def create_application(
         map_config,
         validates=validates,
         has_alarms=has_alarms,
+        describes_dataset=describes_dataset,
         has_own_streams=has_own_streams,
     )
     _add_page_routes(app, streams, html, map_config.list_tile_origins())
@@ -219,6 +223,7 @@ def _render_index(
     *,
     validates: bool,
     has_alarms: bool,
+    describes_dataset: bool,
     has_own_streams: bool,
 ) -> str:
     """Fill in the settings, the warning and the links to styles and modules in index.html."""
@@ -232,6 +237,7 @@ def _render_index(
         "GRAPHS": paths.graph_store,
         "VALIDATION": "on" if validates else "off",
         "ALARMS": "on" if has_alarms else "off",
+        "DATASET": "described" if describes_dataset else "",
         "STREAMS": "own" if has_own_streams else "default",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
         "MAP": _serialize_map_settings(map_config),

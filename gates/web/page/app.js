@@ -1,8 +1,10 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
 import { AlarmsView } from "./alarms/alarms_view.js";
+import { loadDatasetDescription } from "./api/dataset_description.js";
 import { refreshPrefixes } from "./api/prefixes.js";
 import { hasAlarms, hasOwnStreams, isValidationEnabled } from "./api/settings.js";
+import { showDatasetTitle } from "./shell/dataset_title.js";
 import { pollHealth } from "./shell/health.js";
 import { logInAtStart } from "./shell/login_start.js";
 import { installUserFrame } from "./shell/user_frame.js";
@@ -25,7 +27,8 @@ document.querySelector("footer").append(createThemeSwitch());
 pollHealth(document.getElementById("health"));
 const loginView = createLoginView();
 await logInAtStart(document.querySelector("main"), loginView);
-await refreshPrefixes();
+await Promise.all([refreshPrefixes(), loadDatasetDescription()]);
+showDatasetTitle();
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
 const dataView = createDataView({
   query: async file => navigate("query", { sparql: await file.text() }),

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import pyoxigraph
 import pytest
-from pyoxigraph import NamedNode, RdfFormat
+from pyoxigraph import Literal, NamedNode, RdfFormat
+from support.secured import PERMISSIONS, SecuredBroker
+
+from triplewire.broker.config import DatasetConfig
+from triplewire.gates.sparql.service_description import build_service_description
 
 SD = "http://www.w3.org/ns/sparql-service-description#"
+DCTERMS = "http://purl.org/dc/terms/"
 
 
 @pytest.mark.parametrize(
@@ -47,3 +52,45 @@ def test_service_description_takes_the_endpoint_url_from_the_host_header(sparql)
     response = sparql.http.get("/sparql", headers={"Host": "sparql.example.org"})
 
     assert "<http://sparql.example.org/sparql>" in response.text
+
+
+def test_dataset_without_settings_has_no_title(sparql):
+    assert DCTERMS not in sparql.http.get("/sparql", headers={"Accept": "application/n-triples"}).text
+
+
+@pytest.mark.parametrize(
+    ("text", "term_type"),
+    [
+        ("https://example.org/license", NamedNode),
+        ("CC BY 4.0", Literal),
+        ("https://example.org/license, with exceptions", Literal),
+        ("javascript:alert(1)", Literal),
+    ],
+)
+def test_dataset_has_its_texts_and_only_a_web_address_as_an_iri(text, term_type):
+    config = DatasetConfig(title='The "<b>" prizes', description="Two\nlines", license=text)
+    store = pyoxigraph.Store()
+    store.extend(pyoxigraph.Quad(*triple) for triple in build_service_description("http://h/sparql", (), config))
+
+    rows = store.query(
+        "SELECT ?t ?d ?l { [] sd:defaultDataset [ dct:title ?t ; dct:description ?d ; dct:license ?l ] }",
+        prefixes={"sd": SD, "dct": DCTERMS},
+    )
+
+    assert list(map(tuple, rows)) == [(Literal(config.title), Literal(config.description), term_type(text))]
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("public_graphs", ["", '"default"'])
+def test_only_those_who_may_read_a_graph_learn_the_title(tmp_path, public_graphs):
+    permissions = f'{PERMISSIONS}\n[clients.blind]\nscopes = ["query"]\n'
+    if public_graphs:
+        permissions += f'[anonymous]\nscopes = ["query"]\nread = [{public_graphs}]\n'
+    with SecuredBroker(tmp_path, "dataset.title=Laureates", permissions=permissions) as secured:
+        client = secured.http
+        for path in "/query", "/sparql":
+            assert ("Laureates" in client.get(path).text) == bool(public_graphs)
+            for name in "all", "some", "blind":
+                response = client.get(path, headers=secured.headers(name))
+                assert ("Laureates" in response.text) == (name in {"all", "some"})
+        assert "Laureates" not in client.get("/").text

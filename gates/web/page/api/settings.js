@@ -8,6 +8,7 @@ export const brokerUrl = location.origin + rootPath;
 export const mapSettings = JSON.parse(settings.map); // the section [map]
 export const isValidationEnabled = settings.validation === "on";
 export const hasAlarms = settings.alarms === "on";
+export const isDatasetDescribed = settings.dataset === "described";
 export const hasOwnStreams = settings.streams === "own"; // every broker has the stream "events" by default
 
 export const paths = Object.freeze({

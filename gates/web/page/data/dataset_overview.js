@@ -1,5 +1,6 @@
 // Tables of the dataset's classes and properties, each with a button that opens a live query.
 
+import { datasetDescription } from "../api/dataset_description.js";
 import {
   MAX_LISTED_IRIS,
   fetchClassProperties,
@@ -52,6 +53,7 @@ export class DatasetOverview {
     this.element = el(
       "div",
       { class: "data-stack" },
+      renderDescription(datasetDescription),
       el(
         "div",
         { class: "tools" },
@@ -160,6 +162,22 @@ export class DatasetOverview {
       this.status.show(error.message, true);
     }
   }
+}
+
+/** Render what the operator says about the dataset, if anything. */
+function renderDescription({ title, description, licenseUrl, licenseName }) {
+  const license = licenseUrl
+    ? el("a", { href: licenseUrl, target: "_blank", rel: "license noreferrer" }, licenseUrl)
+    : licenseName;
+  const parts = [
+    title && el("h3", {}, title),
+    description && el("p", {}, description),
+    license && el("p", { class: "muted" }, "License: ", license),
+  ].filter(Boolean);
+  return (
+    parts.length > 0 &&
+    el("section", { class: "card dataset-description", "aria-label": "About the dataset" }, ...parts)
+  );
 }
 
 /** Table of IRIs with counts. Each IRI keeps its row element across refreshes, so that its button keeps the focus. */

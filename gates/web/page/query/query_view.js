@@ -14,7 +14,6 @@ import { queryTitle } from "./query_title.js";
 
 const DEFAULT_QUERY = "SELECT ?subject ?predicate ?object\nWHERE { ?subject ?predicate ?object }\nLIMIT 100";
 const PANEL_KEY_PREFIX = "query-";
-const PAGE_TITLE = document.title;
 
 // Browsers keep history entries across upgrades of the page, so the key `sheet` must not change.
 const routeOf = panel => ({ parameters: panel.routeParameters, state: { sheet: panel.id } });
@@ -26,6 +25,7 @@ export class QueryView {
   title = "Query";
   icon = "SquareTerminal";
   badge = createCounter();
+  pageTitle = document.title;
 
   constructor() {
     this.panelsById = new Map();
@@ -158,7 +158,7 @@ export class QueryView {
     this.tabsById.get(panel.id).classList.toggle("has-alerts", panel.alerts.isEnabled);
     showCount(counter, panel.alerts.unseenCount);
     showCount(this.badge, total);
-    document.title = total ? `(${this.badge.textContent}) ${PAGE_TITLE}` : PAGE_TITLE;
+    document.title = total ? `(${this.badge.textContent}) ${this.pageTitle}` : this.pageTitle;
   }
 
   showPanel(selected) {
