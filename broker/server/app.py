@@ -36,7 +36,7 @@ from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_
 from .settings.checking import CheckedSettings, check_settings
 from .settings.literal_graphs import LiteralGraphWatcher
 from .settings.source import SettingsSource
-from .stores import open_store_without_derivers
+from .stores import StoreTaker, open_store_without_derivers
 from .wiring import Broker, open_access_control
 
 log = logging.getLogger("triplewire.broker.app")
@@ -88,6 +88,7 @@ async def serve_broker(
     *,
     source: SettingsSource | None = None,
     repair: bool = False,
+    take_store: StoreTaker | None = None,
     clock: Callable[[], int] = time.time_ns,
     monotonic_clock: Callable[[], float] = seconds_since_boot,
 ) -> AsyncIterator[RunningServer]:
@@ -96,7 +97,7 @@ async def serve_broker(
     `open_gates` makes the broker reachable, by default on its own ports. A reload reads `source`; without it, only the
     certificate and the permissions reload.
     With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`,
-    and `monotonic_clock` as for `DeletionClock`.
+    and `monotonic_clock` as for `DeletionClock`. `take_store` provides the initial data of a broker in memory.
 
     Raises:
         ConfigError: A setting, or a file that it names, is invalid.
@@ -110,7 +111,7 @@ async def serve_broker(
         stack.enter_context(file_guard.collecting())
         access_control = stack.enter_context(open_access_control(config))
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
-        store = open_store_without_derivers(config, deletion_clock)
+        store = open_store_without_derivers(config, deletion_clock, take_store)
         stack.callback(store.close)
         broker = Broker(config, store, access_control, clock=clock, tls=tls, source=source)
         broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
@@ -215,7 +216,9 @@ async def _run_if_due(is_due: Callable[[], bool], work: Callable[[], object], po
         await asyncio.get_running_loop().run_in_executor(pool, work)
 
 
-def run(config: Config, source: SettingsSource | None = None, *, repair: bool = False) -> None:
+def run(
+    config: Config, source: SettingsSource | None = None, *, repair: bool = False, take_store: StoreTaker | None = None
+) -> None:
     """Set up the process and run a broker until it is stopped. With `repair`, set damaged data aside first.
 
     Raises:
@@ -234,7 +237,7 @@ def run(config: Config, source: SettingsSource | None = None, *, repair: bool = 
         raise StoreError(f"{loss}; put it back, restore a backup, or start without those updates with --repair")
     try:
         programs.run(
-            serve_broker(config, source=source, repair=repair),
+            serve_broker(config, source=source, repair=repair, take_store=take_store),
             lambda broker: format_startup_banner(config, broker.addresses),
         )
     except (StoreError, ConfigError) as error:

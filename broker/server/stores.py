@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeAlias
+
+import pyoxigraph
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
+from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.deletion_clock import DeletionClock
@@ -21,6 +25,8 @@ if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
 
 _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
+
+StoreTaker: TypeAlias = Callable[[], pyoxigraph.Store]  # hands over a store in memory that already has data
 
 
 def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> EmbeddedStore | EndpointStore:
@@ -41,13 +47,22 @@ def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> E
     return store
 
 
-def open_store_without_derivers(config: Config, deletion_clock: DeletionClock | None) -> EmbeddedStore | EndpointStore:
-    """Open the embedded or remote store that `config` specifies. Raise `StoreError` if that fails."""
+def open_store_without_derivers(
+    config: Config, deletion_clock: DeletionClock | None, take_store: StoreTaker | None = None
+) -> EmbeddedStore | EndpointStore:
+    """Open the embedded or remote store that `config` specifies. Raise `StoreError` if that fails.
+
+    `take_store` provides the initial data, and is only for settings that keep the dataset in memory.
+    """
     if config.store.query_endpoint:
         from triplewire.broker.remote_store.store import EndpointStore
 
         return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
-    dataset = open_dataset(config.store, config.journal, deletion_clock, allows_full_disk=True)
+    if take_store is None:
+        dataset = open_dataset(config.store, config.journal, deletion_clock, allows_full_disk=True)
+    else:
+        store = take_store()
+        dataset = Dataset(store, DeletedQuadTracker(len(store)), deletion_clock=deletion_clock)
     dataset.warn_of_long_pause()
     scheduler, limits = config.scheduler, config.limits
     readers = open_query_process_pool(dataset, scheduler, limits)

@@ -7,6 +7,7 @@ import signal
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -42,7 +43,7 @@ def defer_sighup() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
-@click.command(epilog=format_examples("triplewire serve --data data"))
+@click.command(epilog=format_examples("triplewire serve --data data", "triplewire serve rooms.ttl"))
 @config_option
 @click.option(
     "--data",
@@ -88,6 +89,7 @@ def defer_sighup() -> Iterator[None]:
 @click.option("--no-connectors", is_flag=True, help="Run no inputs and outputs, as for trying a copy of the data.")
 @click.option("--repair", is_flag=True, help="Set damaged data aside, and start without it.")
 @config_override_option
+@click.argument("files", nargs=-1, type=click.Path(exists=True, dir_okay=False, allow_dash=True, path_type=Path))
 @defer_sighup()
 def serve(
     config_path: Path | None,
@@ -111,8 +113,13 @@ def serve(
     no_connectors: bool,
     repair: bool,
     settings: tuple[str, ...],
+    files: tuple[Path, ...],
 ) -> None:
-    """Run a broker, until Ctrl-C or SIGTERM."""
+    """Run a broker, until Ctrl-C or SIGTERM.
+
+    With FILES, the broker serves those RDF files from memory, and queries can use their prefixes. Updates do not change
+    the files, and are lost on exit. To keep the data, use --data and `triplewire load` instead.
+    """
     if memory and data is not None:
         raise click.UsageError("--data and --memory exclude each other")
     option_values = {
@@ -144,6 +151,14 @@ def serve(
     source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar)
     with locate_invalid_setting(config_path, overrides):
         loaded = source.load()
+    take_store = None
+    if files:
+        from .served_files import ServedFiles
+
+        served_files = ServedFiles(files, loaded)
+        take_store = served_files.take_store
+        source = replace(source, file_prefixes=served_files.prefixes)
+        loaded = source.add_file_prefixes(loaded)
     ports = {
         "--http-port": (loaded.http.host, loaded.http.port),
         "--ws-port": (loaded.websocket.host, loaded.websocket.port),
@@ -158,7 +173,7 @@ def serve(
         locate_invalid_setting(config_path, overrides),
         tighten_umask(choose_umask(loaded)),
     ):
-        app.run(loaded, source, repair=repair)
+        app.run(loaded, source, repair=repair, take_store=take_store)
 
 
 @click.command(epilog=format_examples("triplewire tracker --data tracker"))

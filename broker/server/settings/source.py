@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import time
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from triplewire.broker import config
@@ -19,22 +20,29 @@ _MAX_READ_ATTEMPTS = 20
 
 @dataclass(frozen=True, slots=True)
 class SettingsSource:
-    """The arguments of `config.load`. The environment is the process's own."""
+    """The arguments of `config.load`, and the prefixes of any served files. The environment is the process's own."""
 
     path: Path | None = None
     overrides: tuple[str, ...] = ()
     engine_jpar: Path | None = None
     endpoint_jpar: Path | None = None
+    file_prefixes: Mapping[str, str] = field(default_factory=dict)
 
     def load(self) -> config.Config:
         """Read the settings. Raise `ConfigError` if they are invalid."""
-        return config.load(
+        loaded = config.load(
             self.path,
             overrides=self.overrides,
             engine_jpar=self.engine_jpar,
             endpoint_jpar=self.endpoint_jpar,
             check_remainder=check_settings,
         )
+        return self.add_file_prefixes(loaded)
+
+    def add_file_prefixes(self, loaded: config.Config) -> config.Config:
+        """Return the settings with those of `file_prefixes` that they do not declare themselves."""
+        prefixes = {**self.file_prefixes, **loaded.sparql.prefixes}
+        return replace(loaded, sparql=replace(loaded.sparql, prefixes=prefixes))
 
     def find_unrepeatable_file(self) -> Path | None:
         """Return a file that cannot be read a second time, such as a pipe, if there is one."""
