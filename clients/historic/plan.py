@@ -17,7 +17,7 @@ from enum import StrEnum
 from typing import Final, TypeAlias
 
 from .errors import SourceError
-from .sources.origins import FileOrigins
+from .origins import FileOrigins
 
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""

@@ -8,8 +8,6 @@ from typing import Final
 
 from triplewire.broker.values.time_patterns import split_pattern, unquote_token
 
-# With a single letter, these fields read one or two digits, unless more digits follow directly.
-_ZERO_PADDED_PATTERN_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
 _REGEX_BY_PATTERN_LETTER: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
 UNIT_EXPONENT_BY_EPOCH_FORMAT: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
 """Formats that count from 1970, each with the power of 1000 that divides it into seconds."""
@@ -34,22 +32,6 @@ ISO_VARIANT_REPLACEMENTS: Final = (
     (r"(:[0-9.]+) *([+-][0-9]{2}(?::?[0-9]{2})?)(?:\[[A-Za-z/_+-]+\])?$", "$1$2"),
 )
 """Replacements, applied in order, for common variants: 2026/3/1, 20260301T063000, no seconds, a comma, UTC, a space."""
-
-
-def make_leading_zeros_optional(pattern: str) -> str:
-    """Rewrite a Spark datetime pattern to accept days, months and hours with or without a leading zero.
-
-    The hour field `k` (1 to 24) becomes `H`.
-    """
-    tokens = split_pattern(pattern)
-    relaxed_tokens = []
-    for index, token in enumerate(tokens):
-        is_delimited = not any(
-            0 <= neighbor < len(tokens) and tokens[neighbor][0].isalpha() for neighbor in (index - 1, index + 1)
-        )
-        token = token[0] if token in _ZERO_PADDED_PATTERN_FIELDS and is_delimited else token  # noqa: PLW2901 - shortened in place
-        relaxed_tokens.append(token.replace("k", "H") if token[0] == "k" else token)
-    return "".join(relaxed_tokens)
 
 
 @cache

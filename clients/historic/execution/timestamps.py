@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 from pyspark.sql import Column
 from pyspark.sql import functions as F
 
+from triplewire.clients.historic.clocks import make_leading_zeros_optional
 from triplewire.clients.historic.plan import TimeFormat
 
 from .number_parsing import XML_WHITESPACE
@@ -27,7 +28,6 @@ from .time_patterns import (
     UTC_OFFSET_PATTERN,
     UTC_ZONE_NAMES,
     build_hour_24_regex,
-    make_leading_zeros_optional,
 )
 
 StoreIntermediateColumn: TypeAlias = Callable[[int, str, Column], Column]

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from triplewire.clients.historic.clocks import read_clock
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.hour_order import (
     DaylightSavingTransitionRow,
@@ -16,17 +17,17 @@ from triplewire.clients.historic.execution.hour_order import (
     find_rows_in_second_occurrence,
     wall_time_occurs_twice,
 )
+from triplewire.clients.historic.origins import format_file_uri
 from triplewire.clients.historic.plan import (
     MappingPlan,
     MappingSource,
     RowRejectionReason,
 )
 from triplewire.clients.historic.sources.csv_layout import BINARY_ROW_HINT, CONTROL_CHARACTER_REGEX, UNCLOSED_QUOTE_HINT
-from triplewire.clients.historic.sources.origins import format_file_uri
 
 from .evaluation import MappedRow, RowEvaluator, SourceMapper
 from .rows import SourceRow
-from .times import find_zone, read_clock
+from .times import find_zone
 
 
 def check_rules(mapping: MappingPlan) -> None:

@@ -15,6 +15,7 @@ from typing import Any, Final
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
 from triplewire.clients.historic.input_size import count_values_per_row
+from triplewire.clients.historic.origins import format_file_uri
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.output import (
     PARTS_OUTPUT_KIND,
@@ -31,7 +32,6 @@ from triplewire.clients.historic.parts.report import MappingReport
 from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
-from triplewire.clients.historic.sources.origins import format_file_uri
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
 from triplewire.clients.historic.sources.unpacked import list_local_files
 

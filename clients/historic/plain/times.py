@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 import math
-import re
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, tzinfo
 from decimal import Decimal
 from functools import lru_cache
 
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.time_patterns import IMPORT_RULES, DatePattern
-from triplewire.broker.values.times import parse_common_datetime
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
-from triplewire.clients.historic.errors import SparkRequired
-from triplewire.clients.historic.execution.time_patterns import make_leading_zeros_optional
+from triplewire.clients.historic.clocks import read_clock
 from triplewire.clients.historic.plan import RowRejectionReason, TimeFormat
 
-from .terms import SPACE, RowRejected, TypedText, canonicalize_decimal
-
-_UNITS = ("epoch_s", "epoch_ms", "epoch_us", "epoch_ns")
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+from .terms import RowRejected, TypedText, canonicalize_decimal
 
 
 def parse_time(value: object, time_format: TimeFormat, *, is_second_hour: bool = False) -> str:
@@ -57,15 +50,6 @@ def _convert_to_utc_text(text: str, time_format: TimeFormat, is_second_hour: boo
     raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
 
 
-def read_clock(text: str, time_format: TimeFormat) -> datetime | None:
-    """Parse a text with the first format that fits, or return None. Without an offset, the result is naive."""
-    text = text.strip(SPACE)
-    for format_ in time_format.formats or ("",):
-        if (time := _parse_with_format(text, format_, time_format.first_year)) is not None:
-            return time
-    return None
-
-
 @lru_cache(maxsize=256)
 def find_zone(name: str) -> tzinfo | None:
     """Return the zone with an IANA name or an offset, or None if there is no such zone."""
@@ -81,43 +65,6 @@ def _place_in_zone(wall_time: datetime, zone: tzinfo | None) -> datetime | None:
     instant = wall_time.replace(tzinfo=zone).astimezone(UTC)
     # A time in the hour skipped by daylight saving does not survive a round trip.
     return instant if instant.astimezone(zone).replace(tzinfo=None) == wall_time else None
-
-
-def _parse_with_format(text: str, format_: str, first_year: int) -> datetime | None:
-    if format_ in _UNITS:
-        try:
-            return _parse_epoch(text, format_)
-        except OverflowError:
-            return None
-    if format_:
-        parsed = _compile_date_pattern(format_, first_year).parse(text)
-    else:
-        parsed = parse_common_datetime(text, MAX_XSD_OFFSET)
-    return None if parsed is None else parsed.to_datetime()
-
-
-def _parse_epoch(text: str, format_: str) -> datetime | None:
-    match = re.fullmatch(r"(-?)([0-9]+)(?:\.([0-9]+))?", text)
-    if match is None or (format_ != "epoch_s" and match[3] is not None) or len(match[2]) > 19:
-        return None
-    nanos = int(match[2] + (match[3] or "")[:9].ljust(9, "0"))
-    # A time beyond the year 9999 must have been counted in a smaller unit.
-    for unit in range(_UNITS.index(format_), 4):
-        if int(match[2]) < 253_402_300_800 * 1000**unit:
-            micros = nanos // 1000 ** (unit + 1)
-            break
-    else:
-        return None
-    return _EPOCH + timedelta(microseconds=-micros if match[1] else micros)
-
-
-@lru_cache(maxsize=64)
-def _compile_date_pattern(format_: str, first_year: int) -> DatePattern:
-    """Compile the pattern that Spark gets for a format."""
-    try:
-        return DatePattern(make_leading_zeros_optional(format_), replace(IMPORT_RULES, first_year=first_year))
-    except ValueError as error:
-        raise SparkRequired(f"only Spark can read the time format {format_!r}: {error}") from None
 
 
 def format_date_time(time: datetime) -> str:

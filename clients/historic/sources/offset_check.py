@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Final
 
 from triplewire.broker.values.zones import parse_zone
+from triplewire.clients.historic.clocks import read_clock
 from triplewire.clients.historic.errors import SparkRequired
-from triplewire.clients.historic.plain.times import read_clock
+from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, SourceFieldReference, TimeFormat
 
 from .csv_layout import CsvLayout, ExpectedColumns
-from .origins import FileOrigins
 from .unpacked import build_file_name_cell
 from .utc_offsets import find_offset_in_label, find_offsets_above_table
 

@@ -14,11 +14,11 @@ from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.origins import FileOrigins, format_file_uri
 from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
 
 from .missing import build_missing_value_pattern, parse_finite_number
-from .origins import FileOrigins, format_file_uri
 from .unpacked import SUFFIXES_OF_SPARK
 
 PARSED_ROW_COLUMN: Final = "row"

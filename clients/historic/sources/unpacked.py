@@ -38,10 +38,10 @@ from triplewire.broker.rdf_files.compression import (
 )
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import MappingSource
 
-from .origins import FileOrigins
 from .spreadsheets import SPREADSHEET_SUFFIXES, write_sheet_as_csv
 
 _ARCHIVE_SUFFIXES: Final = (".zip", *SPREADSHEET_SUFFIXES)

@@ -6,12 +6,12 @@ import re
 
 import pytest
 
+from triplewire.clients.historic.clocks import make_leading_zeros_optional
 from triplewire.clients.historic.execution.time_patterns import (
     ISO_HOUR_24_PATTERN,
     ISO_TIME_PATTERN,
     ISO_VARIANT_REPLACEMENTS,
     build_hour_24_regex,
-    make_leading_zeros_optional,
 )
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from triplewire.clients.historic.errors import HistoryError
+from .errors import HistoryError
 
 _ILLEGAL_IN_JAVA_URI_REGEX: Final = re.compile(r'[\s"#%<>?\[\\\]^`{|}]')
 
