@@ -106,26 +106,22 @@ export class Marks {
 
   /** Render the entries of the legend. */
   renderLegend(explainsCounts) {
-    const { format, coloredPlaces, scale, fullScale } = this;
+    const { format, coloredPlaces, extent, scale, fullScale } = this;
     const entry = (...children) => el("span", { class: "entry" }, ...children);
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
-    const renderEnd = (side, sign, formatValue) =>
-      scale[side] === fullScale[side]
-        ? el("span", {}, formatValue(scale[side]))
-        : el(
-            "span",
-            { title: `Values as far as ${formatValue(fullScale[side])} have this color` },
-            `${sign}\u00a0${formatValue(scale[side])}`,
-          );
+    const [hasLowOutliers, hasHighOutliers] = scale.map((end, side) => end !== fullScale[side]);
+    const formatQuantity = value => format.appendUnit(format.formatNumber(value));
     const limits = coloredPlaces.length ? format.limits : [];
     return [
       coloredPlaces.some(({ limit }) => !limit) &&
         entry(
           el("span", { class: "name" }, this.variable),
-          renderEnd(0, "≤", value => format.formatNumber(value)),
+          el("span", {}, hasLowOutliers && "≤\u00a0", format.formatNumber(scale[0])),
           el("span", { class: "ramp" }),
-          renderEnd(1, "≥", value => format.appendUnit(format.formatNumber(value))),
+          el("span", {}, hasHighOutliers && "≥\u00a0", formatQuantity(scale[1])),
         ),
+      (hasLowOutliers || hasHighOutliers) &&
+        entry(`All values: ${format.formatNumber(extent[0])} to ${formatQuantity(extent[1])}`),
       ...limits.map(limit =>
         entry(
           sample(limit.id, limit.sign),
