@@ -1,30 +1,34 @@
 """Compares the UTC offset that each CSV file states with the zone of the mapping, for both engines.
 
 A mapping is drafted from one file and then used for others, which may have been exported with another offset. In a
-zone with daylight saving time, the offset depends on the date, which is taken from the file's first rows.
+zone with daylight saving time, the offset depends on the date, so it is compared at the times of the
+file's first rows. A longer local file is also taken to have rows for each day up to the time of its last ones.
 """
 
 from __future__ import annotations
 
+import csv
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
 from triplewire.broker.values.zones import parse_zone
 from triplewire.clients.historic.clocks import read_clock
-from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, SourceFieldReference, TimeFormat
 
-from .csv_layout import CsvLayout, ExpectedColumns
-from .unpacked import build_file_name_cell
+from .csv_layout import CsvLayout, ExpectedColumns, create_csv_reader
+from .unpacked import build_file_name_cell, open_source_file
 from .utc_offsets import find_offset_in_label, find_offsets_above_table
 
 WRONG_ZONE_TAG: Final = "wrong zone: "
 """The start of a note about a contradiction, by which the commands make it a warning."""
+_BLOCK_BYTES: Final = 1 << 20
+_TAIL_BYTES: Final = 16 << 10
 _TIME_WITH_OFFSET_REGEX: Final = re.compile(r":[0-9.,]+ ?(?:[AP]M ?)?(?:Z|UTC|GMT|[+-][0-9])", re.IGNORECASE)
 
 
@@ -44,14 +48,18 @@ class OffsetCheck:
         if not time_indexes or _TIME_WITH_OFFSET_REGEX.search(first_time):
             return
         column, offsets = _find_stated_offsets(layout, time_indexes)
+        read_last_rows = cache(partial(_read_last_rows, file, layout))
         for time, time_format in self._expected.times:
             for place, offset in offsets.items():
                 zone = _find_applied_zone(time_format, {column: place, FILE_NAME_FIELD: build_file_name_cell(file)})
                 if not offset or not zone:
                     continue
-                rows = (dict(zip(layout.columns, map(str.strip, cells), strict=False)) for cells in layout.first_rows)
-                clocks = (_read_wall_time(row, time, time_format) for row in rows if row.get(column, "") == place)
-                if not _has_offset(zone, offset, [clock for clock in clocks if clock is not None]):
+                first_times = _read_wall_times(layout, layout.first_rows, (column, place), time, time_format)
+                later_days = []
+                if first_times and len(_list_offsets_since_1970(zone)) > 1:
+                    last_times = _read_wall_times(layout, read_last_rows(), (column, place), time, time_format)
+                    later_days = _list_days_beyond(first_times, last_times)
+                if not _has_offset(zone, offset, first_times + later_days):
                     files = self._files_by_contradiction.setdefault((offset, zone), {})
                     files[self._origins.find_short_name(file)] = None
 
@@ -88,6 +96,44 @@ def _find_applied_zone(time_format: TimeFormat, cells: dict[str, str]) -> str:
     if time_format.zone_field is None:
         return time_format.zone
     return dict(time_format.zone_names).get(cells.get(time_format.zone_field.name, ""), "")
+
+
+def _read_last_rows(file: Path, layout: CsvLayout) -> list[list[str]]:
+    """Return the last rows of a local file. Return none if it is remote or damaged, which its reader reports."""
+    tail = b""
+    try:
+        with open_source_file(file) as (content, _):
+            while block := content.read(_BLOCK_BYTES):
+                tail = (tail + block)[-_TAIL_BYTES:]
+        lines = tail.decode(errors="replace").splitlines()[1:]  # the first may be cut off
+        return list(create_csv_reader(lines, layout.delimiter))
+    except (SourceError, csv.Error):
+        return []
+
+
+def _list_days_beyond(first_times: list[datetime], last_times: list[datetime]) -> list[datetime]:
+    """Return a time for each day between a file's first rows and its last row, which can be earlier or later."""
+    if not last_times:
+        return []
+    start, end = sorted((first_times[-1], last_times[-1]))
+    return [start + timedelta(days=day) for day in range((end - start).days)] + [end]
+
+
+def _read_wall_times(
+    layout: CsvLayout,
+    rows: Iterable[Sequence[str]],
+    place_cell: tuple[str, str],
+    time: SourceFieldReference,
+    time_format: TimeFormat,
+) -> list[datetime]:
+    """Return the valid times of the rows that have `place_cell`, which is a column and its value."""
+    column, place = place_cell
+    wall_times = []
+    for cells in rows:
+        row = dict(zip(layout.columns, map(str.strip, cells), strict=False))
+        if row.get(column, "") == place and (wall_time := _read_wall_time(row, time, time_format)):
+            wall_times.append(wall_time)
+    return wall_times
 
 
 def _read_wall_time(row: Mapping[str, str], time: SourceFieldReference, time_format: TimeFormat) -> datetime | None:

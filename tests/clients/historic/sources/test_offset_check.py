@@ -1,5 +1,7 @@
 """Tests that both engines notice each file whose stated offset contradicts the mapping."""
 
+from datetime import datetime, timedelta
+
 import pytest
 
 from triplewire.clients.historic.mappings import read_mapping
@@ -19,6 +21,11 @@ PLACES = "place,utc_offset_seconds\n0,0\n1,7200\n\nplace,time,t\n0,2024-01-10T02
 
 def state(offset_s, table=TABLE):
     return f"latitude,longitude,utc_offset_seconds\n9.0,7.5,{offset_s}\n\n{table}"
+
+
+def list_hours(first_day, day_count, step=1):
+    hours = range(24 * day_count)[::step]
+    return "time,t\n" + "".join(f"{datetime.fromisoformat(first_day) + timedelta(hours=hour)},1\n" for hour in hours)
 
 
 def write_mapping(folder, time, texts_by_name):
@@ -49,6 +56,10 @@ def select_contradictions(report):
         ('zone = "Europe/Rome"', state(3600, "time,t\n2024-10-27T02:30,1\n"), False),
         ('zone = "Europe/Rome"', state(7200, "time,t\n2024-10-27T02:30,1\n"), False),
         ('zone = "Europe/Rome", formats = ["dd.MM.yyyy"]', state(3600, "time,t\n01.07.2024,1\n"), True),
+        pytest.param('zone = "Europe/Rome"', state(3600, list_hours("2024-01-01", 366)), True, id="year"),
+        pytest.param('zone = "Europe/Rome"', state(3600, list_hours("2024-01-01", 366, -1)), True, id="newest-first"),
+        pytest.param('zone = "Europe/Rome"', state(3600, list_hours("2023-11-01", 140)), False, id="winter"),
+        ('zone = "Europe/Rome"', state(3600, "time,t\n2023-01-10T02:00,1\n2024-01-10T02:00,1\n"), False),
         ('zone = "Europe/Rome"', state(32400), True),
         ('zone = "UTC"', TABLE, False),
         ('zone = "UTC"', "time,t\nUTC+1,K\n2024-01-10T02:00,1\n", True),
