@@ -7,7 +7,7 @@ from typing import IO
 from pyoxigraph import Literal, NamedNode
 from rich.console import Console
 from rich.live import Live
-from rich.table import Table
+from rich.table import Column, Table
 
 from triplewire.broker.model import Term
 from triplewire.clients import ClientSettings, Solution
@@ -60,7 +60,7 @@ class ObservationValuesDisplay(MonitoringConsumer):
             self._table_cells_by_row_key.pop(_row_key(row), None)
 
     def _build_table(self) -> Table:
-        table = Table(*DISPLAY_COLUMN_NAMES)
+        table = Table(*(Column(name, overflow="fold") for name in DISPLAY_COLUMN_NAMES))
         for cells in sorted(self._table_cells_by_row_key.values()):
             table.add_row(*cells)
         return table

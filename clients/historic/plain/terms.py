@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Self
 from urllib.parse import quote
 
+from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, PercentEncoding, RowRejectionReason
@@ -54,16 +55,9 @@ def encode_template_value(text: str, encoding: PercentEncoding) -> str:
     """Percent-encode a value for use in an IRI template."""
     if encoding is PercentEncoding.NONE:
         return text
-    if encoding is PercentEncoding.URI or text.isascii():
+    if encoding is PercentEncoding.URI:
         return quote(text, safe="")
-    return "".join(character if _is_ucschar(ord(character)) else quote(character, safe="") for character in text)
-
-
-def _is_ucschar(code: int) -> bool:
-    """Return whether a code point is a `ucschar` (RFC 3987, section 2.2)."""
-    if code < 0x10000:
-        return 0xA0 <= code <= 0xD7FF or 0xF900 <= code <= 0xFDCF or 0xFDF0 <= code <= 0xFFEF
-    return code & 0xFFFF <= 0xFFFD and code >> 16 <= 0xE and not 0xE0000 <= code < 0xE1000
+    return encode_iri_part(text)
 
 
 def format_double(value: float) -> str:

@@ -69,7 +69,7 @@ class ValueReader:
         Raises:
             ValueError: A value is invalid. The error names its variable.
         """
-        values = {}
+        values: dict[str, object] = {}
         for name, path in self._paths.items():
             try:
                 value = path.extract_value(context)
