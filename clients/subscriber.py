@@ -191,7 +191,7 @@ class _ThreadCallbackQueue:
             raise error
 
     def run_callbacks_until_closed(self, cancel_task: Callable[[], object]) -> None:
-        """Run the queued callbacks until the queue is closed. On Ctrl-C or `sys.exit`, call `cancel_task`."""
+        """Run the queued callbacks until the queue is closed. On Ctrl+C or `sys.exit`, call `cancel_task`."""
         try:
             while (call := self._pending_callback_calls.get()) is not None:
                 _run_callback(*call)

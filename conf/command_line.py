@@ -101,7 +101,7 @@ async def _await_with_signal_handlers(coroutine: Coroutine[Any, Any, int | None]
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(coroutine)
     for signal_number in (signal.SIGINT, signal.SIGTERM):
-        with contextlib.suppress(NotImplementedError):  # Windows: Ctrl-C raises KeyboardInterrupt instead
+        with contextlib.suppress(NotImplementedError):  # Windows: Ctrl+C raises KeyboardInterrupt instead
             loop.add_signal_handler(signal_number, task.cancel)
     try:
         return await task or 0

@@ -402,7 +402,7 @@ def is_terminal() -> bool:
 
 
 def run_until_signal(work: Coroutine[Any, Any, None]) -> None:
-    """Run the coroutine `work` until it ends, or until Ctrl-C or SIGTERM cancels it, which is a normal exit."""
+    """Run the coroutine `work` until it ends, or until Ctrl+C or SIGTERM cancels it, which is a normal exit."""
 
     async def cancelable() -> None:
         main = asyncio.current_task()

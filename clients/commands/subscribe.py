@@ -167,7 +167,7 @@ def subscribe(
     The first line names the variables. Tabs separate the columns, and terms are written as in SPARQL. After a lost
     connection the command reconnects, and prints only what changed meanwhile.
 
-    Ctrl-C or SIGTERM unsubscribes and exits with 0.
+    Ctrl+C or SIGTERM unsubscribes and exits with 0.
     """
     request = source.build_subscription(url)
     http_urls = [_to_http_url(each) for each in split_urls(url)]

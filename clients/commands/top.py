@@ -198,7 +198,7 @@ _CLEAR_REST_OF_SCREEN = "\x1b[J"
 )
 @click.option("--once", is_flag=True, help="Print the metrics of one interval, and exit.")
 def top(url: str, interval: float, once: bool, access: CredentialAndTlsOptions) -> None:
-    """Show a broker's rates, latencies, queue, subscriptions, journal and streams, until Ctrl-C.
+    """Show a broker's rates, latencies, queue, subscriptions, journal and streams, until Ctrl+C.
 
     The numbers come from /metrics. With authentication enabled, the client needs the scope admin.
     """
@@ -219,7 +219,7 @@ def top(url: str, interval: float, once: bool, access: CredentialAndTlsOptions) 
 
 
 def _refresh_forever(client: MetricsClient, before: MetricsSnapshot, url: str, interval: float) -> None:
-    """Refresh the display until Ctrl-C, and keep trying while the broker is unreachable."""
+    """Refresh the display until Ctrl+C, and keep trying while the broker is unreachable."""
     on_screen = is_terminal()
     show = _draw_screen if on_screen else _print_lines
     if on_screen:

@@ -96,7 +96,7 @@ class WaitingTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request, and return its response when the headers have arrived."""
-        # A request with a shorter limit has another broker to turn to. And Ctrl-C could not end the wait of a
+        # A request with a shorter limit has another broker to turn to. And Ctrl+C could not end the wait of a
         # background thread, such as one that renews a token.
         has_shorter_limit = request.extensions["timeout"]["read"] < self._usual_timeout_s
         if has_shorter_limit or threading.current_thread() is not threading.main_thread():

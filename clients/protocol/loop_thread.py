@@ -38,7 +38,7 @@ class EventLoopThread:
         future = self.submit(coroutine)
         try:
             return future.result()
-        except BaseException:  # the waiting thread was interrupted, for example by Ctrl-C
+        except BaseException:  # the waiting thread was interrupted, for example by Ctrl+C
             future.cancel()
             raise
 

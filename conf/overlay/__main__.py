@@ -28,7 +28,7 @@ _CONNECTIVITY_PROBE_INTERVAL_S = 0.05
 @click.option("--relays", type=click.IntRange(1, 64), default=16, show_default=True, help="Number of relays.")
 @click.option("--degree", type=click.IntRange(2, 32), default=4, show_default=True, help="Neighbors per relay.")
 @click.option("--port", type=int, default=8003, show_default=True, help="Tracker port; 0 picks a free port.")
-@click.option("--items", type=int, default=0, help="Stop after this many items; 0 runs until Ctrl-C.")
+@click.option("--items", type=int, default=0, help="Stop after this many items; 0 runs until Ctrl+C.")
 @click.option("--pause", type=float, default=1.0, show_default=True, help="Seconds between two items.")
 def overlay(relays: int, degree: int, port: int, items: int, pause: float) -> int:
     """Start a tracker and relays, publish items at one relay, and consume them at every relay.

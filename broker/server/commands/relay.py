@@ -126,7 +126,7 @@ def relay(
     state: str | None,
     overlay: RelayCommandOptions,
 ) -> None:
-    """Run a relay, until Ctrl-C or SIGTERM: a server that shares streams with other relays and brokers.
+    """Run a relay, until Ctrl+C or SIGTERM: a server that shares streams with other relays and brokers.
 
     Events that are published at one of them reach the consumers of all. --stream names the streams, and --tracker the
     server that knows the other relays. The broker at --url registers the --identity, and the trackers check it.

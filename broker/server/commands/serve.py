@@ -115,7 +115,7 @@ def serve(
     settings: tuple[str, ...],
     files: tuple[Path, ...],
 ) -> None:
-    """Run a broker, until Ctrl-C or SIGTERM.
+    """Run a broker, until Ctrl+C or SIGTERM.
 
     With FILES, the broker serves those RDF files from memory, and queries can use their prefixes. Updates do not change
     the files, and are lost on exit. To keep the data, use --data and `triplewire load` instead.
@@ -193,7 +193,7 @@ def tracker(
     secure: bool,
     settings: tuple[str, ...],
 ) -> None:
-    """Run a tracker, until Ctrl-C or SIGTERM.
+    """Run a tracker, until Ctrl+C or SIGTERM.
 
     A tracker tells each relay of a stream which neighbors to connect to, and redirects consumers to a nearby
     relay. No events pass through it.

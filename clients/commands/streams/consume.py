@@ -79,7 +79,7 @@ def consume(
     count: int | None,
     region: str,
 ) -> None:
-    """Print the events of a stream as they arrive, until Ctrl-C or SIGTERM.
+    """Print the events of a stream as they arrive, until Ctrl+C or SIGTERM.
 
     STREAM_URL is the URL of a stream, or of a tracker (/consume/NAME), which redirects to a relay. After a
     lost connection the command reconnects, to another relay or OTHER_URL if necessary, and continues after the last

@@ -35,7 +35,7 @@ from .common import (
 @click.argument("from_url", callback=validate_stream_url)
 @click.argument("to_url", callback=validate_stream_url)
 def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: str | None) -> None:
-    """Copy the events of one stream to another as they arrive, until Ctrl-C or SIGTERM.
+    """Copy the events of one stream to another as they arrive, until Ctrl+C or SIGTERM.
 
     Events keep their IDs, so a repeated event is dropped as a duplicate, and none is lost when a connection
     breaks. The token is sent to both servers.
@@ -44,7 +44,7 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: st
 
 
 def run_mirror(from_url: str, to_url: str, access: StreamAccessOptions, state: str | None) -> None:
-    """Copy the events of the stream at `from_url` to the stream at `to_url`, until Ctrl-C or SIGTERM.
+    """Copy the events of the stream at `from_url` to the stream at `to_url`, until Ctrl+C or SIGTERM.
 
     The position in the `state` file advances only after the target has accepted an event.
     """
