@@ -44,7 +44,7 @@ _STOP_TIMEOUT_S = 20.0
 )
 @click.option("--verbose", is_flag=True, help="Print the commands that set up the site, and their output.")
 def demo(folder: Path | None, http_port: int, feed_port: int, verbose: bool = False) -> int:
-    """Run a bike-share network on generated data, until Ctrl-C, and print the address of its dashboard.
+    """Run a bike-share network on generated data, until Ctrl+C, and print the address of its dashboard.
 
     FOLDER gets the example's files and the broker's data, so that you can edit them. Existing files are not
     overwritten. Without FOLDER, nothing is kept.
@@ -110,7 +110,7 @@ async def _run_example(shell: _Shell, http_port: int, feed_url: str) -> int:
             click.echo("dashboard.json was not stored. The broker keeps the version that it has.")
         await _import_past(shell, url)
         click.echo(f"\nOpen {url}/#dashboards?stored=stations")
-        click.echo("The stations and their readings are generated. Ctrl-C stops the demo.")
+        click.echo("The stations and their readings are generated. Ctrl+C stops the demo.")
         await broker.wait()
         click.echo("The broker has stopped.", err=True)
         return EXIT_FAILED
@@ -130,7 +130,10 @@ async def _read_broker_url(broker: asyncio.subprocess.Process) -> str | None:
 
 async def _import_past(shell: _Shell, url: str) -> None:
     write_past_readings(read_stations(shell.folder / "stations.csv"), shell.folder / "past", int(time.time()))
-    if not await shell.run(f"import past --mapping past.toml --history bikes --no-spark --url {url}"):
+    # The folder may be from a version whose history had another name.
+    settings = tomllib.loads((shell.folder / "broker.toml").read_text(encoding="utf-8-sig"))
+    history = next(iter(settings.get("history", {})), "readings")
+    if not await shell.run(f"import past --mapping past.toml --history {history} --no-spark --url {url}"):
         click.echo("The past readings were not imported. The next start tries again.")
 
 
@@ -174,7 +177,7 @@ class _Shell:
                 with contextlib.suppress(ProcessLookupError, TimeoutError):
                     os.killpg(process.pid, signal.SIGTERM)
                     await asyncio.wait_for(process.wait(), _STOP_TIMEOUT_S)
-            finally:  # also after a second Ctrl-C
+            finally:  # also after a second Ctrl+C
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 await process.wait()

@@ -61,7 +61,7 @@ def get_rows(url, **parameters):
 
 def check_present_sums(url, folder, query):
     # One query reads the sums and their time, because the feed keeps changing both.
-    query = f"SELECT DISTINCT ?area ?bikes ?at {{ {{ {query} }} [] ex:reportedAt ?at }}"
+    query = f"SELECT DISTINCT ?area ?bikes ?at {{ {{ {query} }} [] ex:time ?at }}"
     wait_until(lambda: get_rows(f"{url}/query", query=query), timeout_s=60)
     rows = get_rows(f"{url}/query", query=query)
     epoch_s = int(datetime.fromisoformat(rows[0]["at"]).timestamp())
@@ -73,7 +73,7 @@ def check_present_sums(url, folder, query):
 
 def check_empty_stations(url, query):
     """GBFS does not require a capacity, and a station that has left the register keeps its last reading."""
-    update = "INSERT DATA { ex:small a ex:Station ; ex:bikes 0 . ex:closed ex:bikes 0 }"
+    update = "INSERT DATA { ex:small a ex:Station ; ex:value 0 . ex:closed ex:value 0 }"
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
     stations = {row["station"] for row in get_rows(f"{url}/query", query=query)}
     assert "http://example.org/small" in stations
@@ -81,7 +81,7 @@ def check_empty_stations(url, query):
 
 
 def check_alarm(url):
-    update = "INSERT { ex:drained a ex:Station ; ex:bikes 0 ; ex:reportedAt ?now } WHERE { BIND(NOW() AS ?now) }"
+    update = "INSERT { ex:drained a ex:Station ; ex:value 0 ; ex:time ?now } WHERE { BIND(NOW() AS ?now) }"
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
     wait_until(lambda: get_rows(f"{url}/query", query="SELECT * { ex:drained tw:openAlarm ?alarm }"), timeout_s=60)
 
@@ -94,7 +94,7 @@ def check_past_sums(url, folder, key_query):
     for reading in readings:
         if reading["time"] < end:
             expected[AREAS[reading["station_id"][0]], datetime.fromisoformat(reading["time"])] += int(reading["bikes"])
-    rows = get_rows(f"{url}/history/bikes", keys=key_query, combine="sum", every="PT15M", aggregates="first", to=end)
+    rows = get_rows(f"{url}/history/readings", keys=key_query, combine="sum", every="PT15M", aggregates="first", to=end)
     assert len(expected) > 800
     assert {(row["area"], datetime.fromisoformat(row["time"])): float(row["first"]) for row in rows} == dict(expected)
 
@@ -108,7 +108,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_past_sums(url, folder, tiles["Bikes by area over time"]["history"]["keyQuery"])
         # Past and live readings share one series for each station.
-        assert len(get_rows(f"{url}/history/bikes", last=1)) == len(read_stations(folder / "stations.csv"))
+        assert len(get_rows(f"{url}/history/readings", last=1)) == len(read_stations(folder / "stations.csv"))
         size = {"width": 1280, "height": 1000}
         with chromium() as browser, open_page(browser, url, "dashboards?stored=stations", viewport=size) as page:
             expect(page.locator(".tile[data-state=live]")).to_have_count(len(tiles), timeout=60_000)
@@ -122,7 +122,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
         register.write("306,Zoo,0.015,0.05,50\n")
     with run_example(folder, "--verbose") as url:
         wait_until(
-            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:bikes ?n }'), timeout_s=60
+            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:value ?n }'), timeout_s=60
         )
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_empty_stations(url, tiles["Empty stations"]["sparql"])
