@@ -24,7 +24,7 @@ from . import relocation
 from .client import Client
 from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
-from .writers import FIRST_READING, KEYED_UPDATE, SEPA_ARGUMENTS, UUID_KEY
+from .writers import FIRST_READING, KEYED_UPDATE, OPEN_ALARMS, SEPA_ARGUMENTS, UUID_KEY, post_reading
 
 NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
 
@@ -294,3 +294,17 @@ def test_records_keep_their_authors_and_waiting_calls_are_delivered(stored):
             assert app.run("leave", desk="urn:desk1").removed == 1
         run("undo", "2", "--yes", *as_owner)
         stored.check("dataset after undo", anonymous.read_dataset())
+
+
+@with_stored("alarmed")
+def test_alarms_and_summaries_remain_and_follow_new_readings(stored):
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        stored.check("dataset", client.read_dataset())
+
+        post_reading(client, "Küche", 40, "2025-05-04T14:00:00Z")
+        wait_until(lambda: client.select("SELECT * { GRAPH ?summary { ?sensor ex:peak ?peak } FILTER(?peak = 40) }"))
+        assert len(client.select("SELECT * { ?alarm a tw:Alarm }")) == 2
+        post_reading(client, "Küche", 20, "2025-05-04T15:00:00Z")
+        wait_until(lambda: not client.select(OPEN_ALARMS))
+        stored.check("points", client.read_csv_points("readings"))

@@ -30,6 +30,7 @@ from .user import TRIPLEWIRE, format_settings, log_in, read_credentials, run, se
 
 KEYED_UPDATE = "INSERT DATA { [] <urn:keyed> 'once' }"
 UUID_KEY = "3f2b8c1e-5d47-4a90-b6e3-7c1d9a0f2e58"
+OPEN_ALARMS = "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }"
 FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
 SEPA_ARGUMENTS = ["--engine-jpar=engine.jpar", "--endpoint-jpar=endpoint.jpar", "--data=data", "--stream-port=0"]
 
@@ -250,6 +251,24 @@ def write_authored():
     _crash_client(broker.http, calls, identity="north", outbox="calls.outbox")
 
 
+def write_alarmed():
+    """Write an acknowledged alarm, a cleared one and a summary, from readings whose IDs become IRIs."""
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        for sensor in ("Küche", "oven"):
+            post_reading(client, sensor, 35, "2025-05-04T12:00:00Z")
+        wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
+        post_reading(client, "oven", 20, "2025-05-04T13:00:00Z")
+        wait_until(lambda: len(client.select(OPEN_ALARMS)) == 1)
+        (row,) = client.select(OPEN_ALARMS)
+        client.post("/updates/acknowledge_alarm", json={"alarm": row["alarm"]["value"]})
+        wait_until(lambda: len(client.select("SELECT * { GRAPH ?summary { ?sensor ex:peak ?peak } }")) == 2)
+
+
+def post_reading(client, sensor, value, time):
+    client.post("/inputs/posts", json={"id": sensor, "value": value, "time": time})
+
+
 def write_archive():
     """Write a journal and its Parquet archive."""
     with serve("--data", "data") as broker:
@@ -271,6 +290,7 @@ WRITERS = {
     "repaired": write_repaired,
     "accounted": write_accounted,
     "authored": write_authored,
+    "alarmed": write_alarmed,
     "archive": write_archive,
 }
 
