@@ -11,7 +11,6 @@ theme:
   font: false                       # nothing is fetched from elsewhere: the reader's own fonts
   features:
     - content.code.copy
-    - navigation.sections
     - navigation.footer
     - toc.follow
   palette:
@@ -75,32 +74,33 @@ validation:
     absolute_links: warn
     unrecognized_links: warn
 
-
 nav:
-  - Start:
-      - index.md
-      - install.md
+  - index.md
+  - install.md
+  - Guide:
       - quickstart.md
       - building.md
-  - Bring data in:
       - use/rdf.md
-      - use/inputs.md
-      - use/device-messages.md
-      - use/import.md
-      - use/spark.md
-  - Watch and react:
       - use/subscriptions.md
+      - use/inputs.md
+      - use/import.md
       - use/alarms.md
-      - use/outputs.md
       - use/history.md
+      - use/dashboards.md
+      - use/programs.md
+      - run/deploy.md
+  - Features:
+      - use/sepa.md
+      - use/streams.md
+      - use/spark.md
+      - use/device-messages.md
+      - use/outputs.md
       - use/history-queries.md
       - use/summaries.md
       - use/inference.md
       - use/validation.md
-  - Show:
       - use/web-interface.md
-      - use/dashboards.md
-  - Program:
+  - Programming:
       - use/python.md
       - use/javascript.md
       - use/react.md
@@ -108,41 +108,41 @@ nav:
       - use/fastapi.md
       - use/agents.md
       - use/other-tools.md
-  - Operate:
-      - run/deploy.md
+  - Operation:
       - run/security.md
       - run/single-sign-on.md
+      - run/proxies.md
       - run/changes.md
+      - run/upgrade.md
       - run/backup.md
       - run/monitoring.md
       - run/replication.md
       - run/stores.md
+      - run/relays.md
   - Reference:
+      - reference/settings.md
+      - reference/command-line.md
+      - reference/python.md
       - reference/limits.md
+      - reference/performance.md
       - reference/sparql.md
+      - reference/subscriptions.md
       - use/query-cost.md
-      - reference/shacl.md
-      - reference/http.md
-      - reference/websocket.md
-      - reference/access.md
+      - reference/rdf-files.md
+      - reference/mapping.md
+      - reference/values.md
       - reference/connectors.md
       - reference/triggers.md
       - reference/history.md
-      - reference/mapping.md
+      - reference/shacl.md
       - reference/dashboard-file.md
+      - reference/http.md
+      - reference/websocket.md
       - reference/jsap.md
       - reference/streams.md
       - reference/relays.md
       - reference/replication.md
+      - reference/access.md
       - reference/health.md
-      - reference/performance.md
-      - reference/settings.md
-      - reference/values.md
-      - reference/command-line.md
-      - reference/python.md
       - Security guarantees: reference/security.md
-      - changelog.md
-  - Compatibility:
-      - use/sepa.md
-      - use/streams.md
-      - run/relays.md
+  - changelog.md

@@ -21,15 +21,15 @@ from triplewire.clients.commands.reload import reload
 
 ROUNDS = 5
 PREPARATION = """
-    INSERT { ?setpoint b:value 22 . ?sensor b:value 21 ; b:measuredAt ?now } WHERE {
+    INSERT { ?setpoint ex:value 22 . ?sensor ex:value 21 ; ex:time ?now } WHERE {
         { ?setpoint a brick:Zone_Air_Temperature_Setpoint } UNION { ?sensor a brick:Zone_Air_Temperature_Sensor }
         BIND(NOW() AS ?now) }"""
 SENSOR = "soda_hall:temp_sensor_hvac_zone_C180"
 # For each edit: the text to replace, and its replacement, which differs in each round.
 EDITS = {
     "nothing": ("[inference]", "[inference] # {}"),
-    "the alarm rule": ("?t > ?limit", "?t > ?limit + 0.{}"),
-    "the input": ('{t = "xsd:decimal"}', '{{t = "xsd:decimal"}}\nmax_lag_s = 2{}'),
+    "the alarm rule": ("?value > ?limit", "?value > ?limit + 0.{}"),
+    "the input": ('newest_by = "time"', 'newest_by = "time"\nmax_lag_s = 2{}'),
     "the output": ('"too warm: ', '"too warm ({}): '),
     "the shapes": ('["shapes.ttl"]', '["shapes.ttl"]\nmax_results = 100{}'),
     "the rules": ('["rdfs-plus"]', '["rdfs-plus"]\nmax_triples = 100000{}'),
@@ -42,7 +42,7 @@ def time_reload(broker, http):
 
     def send_updates():
         for number in count():
-            update = f"DELETE WHERE {{ {SENSOR} b:value ?old }} ; INSERT DATA {{ {SENSOR} b:value 20.{number} }}"
+            update = f"DELETE WHERE {{ {SENSOR} ex:value ?old }} ; INSERT DATA {{ {SENSOR} ex:value 20.{number} }}"
             started_at = time.perf_counter()
             http.post("/update", data={"update": update}).raise_for_status()
             waits.append(time.perf_counter() - started_at)

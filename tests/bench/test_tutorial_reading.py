@@ -1,8 +1,4 @@
-"""The broker's CPU time for a reading through MQTT, with Soda Hall and all settings of the building tutorial.
-
-With `TRIPLEWIRE_BENCH_BASELINE`, another installation takes turns with this one. It must be the `.venv` of a checkout,
-and gets the settings of that checkout's tutorial.
-"""
+"""The broker's CPU time for a reading through MQTT, with Soda Hall and all settings of the building tutorial."""
 
 from __future__ import annotations
 
@@ -11,29 +7,24 @@ import random
 import time
 from contextlib import ExitStack, chdir, closing
 from itertools import cycle, islice
-from pathlib import Path
 
 import pytest
 from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
 from support.applications import Mosquitto
 from support.benchmarks import BenchmarkTable
-from support.building import TUTORIAL, copy_soda_hall_files, read_tutorial_file
+from support.building import copy_soda_hall_files, read_tutorial_file
 from support.running import free_port
 
-PREPARATION = """
-    INSERT { ?setpoint b:value 22 . ?sensor b:topic ?topic } WHERE {
-        { ?setpoint a brick:Zone_Air_Temperature_Setpoint } UNION
-        { ?sensor a brick:Zone_Air_Temperature_Sensor
-          BIND(CONCAT("building/", STRAFTER(STR(?sensor), "zone_")) AS ?topic) } }"""
+PREPARATION = "INSERT { ?setpoint ex:value 22 } WHERE { ?setpoint a brick:Zone_Air_Temperature_Setpoint }"
+TOPICS = """SELECT ?x {
+    ?sensor a brick:Zone_Air_Temperature_Sensor BIND(CONCAT("building/", STRAFTER(STR(?sensor), "zone_")) AS ?x) }"""
+POINT_COUNT = "SELECT (SUM(?n) AS ?x) { SERVICE h:readings { [] h:key ?sensor ; h:count ?n } }"
 # For each phase, the number of readings and the pause after each. No reading raises an alarm.
 PHASES = {"warm-up": (500, 0), "10 a second": (100, 0.1), "100 a second": (500, 0.01), "a burst": (3000, 0)}
 
 
 def start_broker(folder, mqtt_port, executable):
-    tutorial = TUTORIAL
-    if executable != list_executables()["current"]:  # a baseline may not know today's settings
-        tutorial = Path(executable).parents[2] / "docs" / TUTORIAL.name
-    settings = read_tutorial_file("broker.toml", tutorial)
+    settings = read_tutorial_file("broker.toml")
     settings = settings.replace(":1883", f":{mqtt_port}").replace(":5000", f":{free_port()}")
     (folder / "broker.toml").write_text(settings, encoding="utf-8")
     (folder / "shapes.ttl").write_text(read_tutorial_file("shapes.ttl"), encoding="utf-8")
@@ -63,7 +54,7 @@ def test_reports_cpu_time_of_a_reading_through_mqtt(tmp_path):
         buildings = [start_building(stack, tmp_path / name, path) for name, path in list_executables().items()]
         columns = ["count", "CPU ms each", *["ratio to the baseline"] * (len(buildings) - 1)]
         table = BenchmarkTable("The tutorial's reading through MQTT", "readings arrive", *columns)
-        topics = cycle(select_values(buildings[0][0], "SELECT ?x { ?sensor b:topic ?x }"))
+        topics = cycle(select_values(buildings[0][0], TOPICS))
         rng, total = random.Random(1), 0
         for name, (count, pause_s) in PHASES.items():
             messages = [(topic, f"{rng.uniform(19, 21.9):.1f}") for topic in islice(topics, count)]
@@ -79,4 +70,4 @@ def test_reports_cpu_time_of_a_reading_through_mqtt(tmp_path):
             table.add(name, count, times_ms[0] / count, *[times_ms[0] / other_ms for other_ms in times_ms[1:]])
         table.print()
         for broker, _ in buildings:
-            assert select_values(broker, "SELECT (COUNT(*) AS ?x) { ?o sosa:hasSimpleResult ?t }") == [str(total)]
+            assert select_values(broker, POINT_COUNT) == [str(total)]

@@ -199,8 +199,8 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
 
 
 def test_windows_and_deadlines_notify_at_expected_times(clocked):
-    page = (Path(__file__).parents[2] / "docs/use/subscriptions.md").read_text(encoding="utf-8")
-    mean, booking = (clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL))
+    page = (Path(__file__).parents[2] / "docs/reference/subscriptions.md").read_text(encoding="utf-8")
+    mean, booking = (clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL)[:2])
     hot = clocked.subscribe("""SELECT DISTINCT ?room {
         ?o :room ?room ; :time ?since ; :temperature ?high
         FILTER(?high > 30 && ?since <= NOW() - "PT10M"^^xsd:duration)

@@ -21,7 +21,7 @@ from support.secured import SecuredBroker
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
-PROXIES_PAGE = Path(__file__).parents[2] / "docs" / "run" / "deploy.md"
+PROXIES_PAGE = Path(__file__).parents[2] / "docs" / "run" / "proxies.md"
 APPLICATION = """
 from fastapi import FastAPI, HTTPException
 from triplewire.broker.asgi import Grant, create_app

@@ -11,7 +11,7 @@ import pytest
 from support.book_blocks import parse_fenced_blocks
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTED_PROGRAMS = {"use/python.md": "rooms.py", "use/streams.md": "consume.py"}
+DOCUMENTED_PROGRAMS = {"use/programs.md": "heater.py", "use/streams.md": "consume.py"}
 ASYNC_PROGRAM = """
 from triplewire.clients import connect
 

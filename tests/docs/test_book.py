@@ -98,7 +98,7 @@ def test_browser_is_forwarded_only_from_old_addresses(book):
         "concepts.html#older-names": "reference/settings.html#older-names",
         "use/history.html#settings": "reference/settings.html#historyvalues",
         "use/history.html#record-a-value": "use/history.html#record-readings",
-        "use/history.html#grafana": "use/history.html#grafana",
+        "use/history.html#backfill": "use/history.html#backfill",
     }
     with headless_chromium() as chromium:
         for address, destination in destinations.items():

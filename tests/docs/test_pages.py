@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import re
 from contextlib import closing
-from pathlib import Path
 
 import pytest
-from browser.actions import accept_invitation, acknowledge, alarm_rows, choose_file, click_button, select_tab
+from browser.actions import accept_invitation, acknowledge, alarm_rows, click_button, select_tab
 from browser.audit import save_screenshots
-from browser.dashboards import choose_action, save_dialog, table_rows, tile
+from browser.dashboards import table_rows, tile
 from playwright.sync_api import expect
 from reference import GENERATED_PAGES
 from support.book_blocks import parse_fenced_blocks
 from support.book_pages import PageRun
 from support.building import TUTORIAL, copy_soda_hall_files
+from support.guide import DOCS, read_blocks, read_required_blocks
 from support.pages import chromium, open_page
 
-DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 # The generated pages have signatures and usage lines, which cannot be run.
 WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
@@ -32,7 +31,8 @@ def _parameter(path):
 
 @pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path not in WITH_OWN_TEST])
 def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
-    blocks = parse_fenced_blocks(path.read_text(encoding="utf-8"))
+    name = path.relative_to(DOCS).as_posix()
+    blocks = read_required_blocks(name) + read_blocks(name)
     monkeypatch.chdir(tmp_path)
     with closing(PageRun(tmp_path)) as page:
         for block in blocks:
@@ -50,9 +50,9 @@ def test_building_tutorial_leads_to_a_shared_dashboard(tmp_path, monkeypatch):
             if block.text.startswith("back to normal"):
                 with open_page(browser, tutorial.brokers[8000].http, "alarms") as page:
                     _acknowledge_open_alarm(page)
-            elif block.title == "dashboard.json":
-                with open_page(browser, tutorial.brokers[8000].http, "dashboards") as page:
-                    _save_dashboard(page, block)
+            elif "dashboards store" in block.text:
+                with open_page(browser, tutorial.brokers[8000].http, "dashboards?stored=soda-hall") as page:
+                    _check_dashboard(page)
                     desk.goto(page.url)
                 _expect_live_tiles(desk)
             elif "invite desk" in block.text:
@@ -70,11 +70,7 @@ def _acknowledge_open_alarm(page):
     expect(page.get_by_role("button", name="Acknowledge")).to_have_count(1)
 
 
-def _save_dashboard(page, block):
-    choose_file(page, "dashboard-file", block.title, block.text)
-    choose_action(page, "Dashboard actions", "Save to the broker")
-    save_dialog(page)
-    expect(page).to_have_url(re.compile("stored="))
+def _check_dashboard(page):
     _expect_live_tiles(page)
     expect(page.get_by_label("Time range").locator("option:checked")).to_have_text("5 minutes")
     expect(tile(page, "Open alarms").locator(".value")).to_contain_text("1")

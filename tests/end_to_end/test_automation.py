@@ -236,12 +236,7 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
         ?sensor a brick:Temperature_Sensor ; brick:isPointOf ?vav . [] a brick:Temperature_Setpoint ;
           brick:isPointOf ?vav }"""
     assert len(rows(broker, sensors)) == 91
-    update(broker, "INSERT { ?s b:value 22 } WHERE { ?s a brick:Zone_Air_Temperature_Setpoint }")
-    update(
-        broker,
-        """INSERT { ?s b:topic ?topic } WHERE { ?s a brick:Zone_Air_Temperature_Sensor
-        BIND(CONCAT("building/", STRAFTER(STR(?s), "zone_")) AS ?topic) }""",
-    )
+    update(broker, "INSERT { ?s ex:value 22 } WHERE { ?s a brick:Zone_Air_Temperature_Setpoint }")
 
     def report(*readings):
         messages = [(f"building/{room}", value, 1, False) for room, value in readings]
@@ -268,5 +263,5 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     assert texts == ["too warm: C180", "too warm: C300B", "back to normal: C180"]
     assert len(rows(broker, "SELECT * { ?a a tw:Alarm }")) == 2
     parameters = {"key": f"{SODA}temp_sensor_hvac_zone_C180", "last": 2}
-    points = httpx.get(f"{broker.http}/history/temperatures", params=parameters, timeout=30).json()
+    points = httpx.get(f"{broker.http}/history/readings", params=parameters, timeout=30).json()
     assert [float(row["value"]["value"]) for row in points["results"]["bindings"]] == [25, 21]

@@ -1,4 +1,4 @@
-"""The proxy configurations of docs/run/deploy.md neither lose nor delay messages."""
+"""The proxy configurations of docs/run/proxies.md neither lose nor delay messages."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
-PAGE = Path(__file__).parents[2] / "docs" / "run" / "deploy.md"
+PAGE = Path(__file__).parents[2] / "docs" / "run" / "proxies.md"
 # nginx gives up after 60 s, HAProxy after 50 s.
 SILENCE_S = float(os.environ.get("TRIPLEWIRE_TEST_SILENCE_S", "65"))
 _NGINX = """daemon off; pid pid; error_log stderr; worker_processes 1;

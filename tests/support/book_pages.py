@@ -8,7 +8,7 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
   `uvicorn`, `npx vite` and `python3 -m http.server` run in the background, with a free port as their last argument.
   `.background` is like `.follows` for a program that does not subscribe. `.repeated` runs again until the next
-  `.output` block matches. Every page can run the building tutorial's `pager.py`.
+  `.output` block matches. Every page can run the guide's `pager.py`.
 - `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.
 - `sparql` is sent to the broker as a query or an update.
 - `json` and `toml` are parsed and saved under their title; the broker must accept `.settings`.
@@ -44,7 +44,7 @@ from triplewire.broker.config import load
 
 from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
-from .building import read_tutorial_file
+from .guide import read_pager
 from .requirements import missing
 from .running import RunningBroker, free_port, is_listening
 from .spark import SMALL_JOBS
@@ -96,7 +96,7 @@ class PageRun:
     _repeated_block: FencedBlock | None = None
 
     def __post_init__(self) -> None:
-        pager = self._substitute_addresses(read_tutorial_file("pager.py"))
+        pager = self._substitute_addresses(read_pager())
         (self.directory / "pager.py").write_text(pager, encoding="utf-8")
 
     def run(self, block: FencedBlock) -> None:
@@ -163,7 +163,9 @@ class PageRun:
         elif "received" in block.classes:
             self._received(expected_json)
         elif block.title:
-            (self.directory / block.title).write_text(self._substitute_addresses(block.text), encoding="utf-8")
+            path = self.directory / block.title
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
 
     def _toml(self, block: FencedBlock) -> None:
         tomllib.loads(block.text)

@@ -14,9 +14,9 @@ SODA = "https://brickschema.org/schema/1.0.2/building_example#"
 TUTORIAL = Path(__file__).parents[2] / "docs" / "building.md"
 
 
-def read_tutorial_file(name: str, tutorial: Path = TUTORIAL) -> str:
+def read_tutorial_file(name: str) -> str:
     """Return the text that the tutorial tells its reader to save under this name, with all later additions."""
-    blocks = parse_fenced_blocks(tutorial.read_text(encoding="utf-8"))
+    blocks = parse_fenced_blocks(TUTORIAL.read_text(encoding="utf-8"))
     parts = [block.text for block in blocks if block.title == name]
     assert parts, f"the tutorial has no file {name}"
     return "\n".join(parts)

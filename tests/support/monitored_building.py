@@ -1,4 +1,4 @@
-"""The building tutorial's whole configuration on a small model, with numbered readings and an operator's tools.
+"""A building with every kind of section in its settings, on a small model, with numbered readings.
 
 Each reading has a temperature of its own, so that a lost or repeated one shows in the dataset, in the history, and at a
 second webhook that gets every reading. The zone `WARM_ZONE` has an open alarm from the start.
@@ -13,6 +13,7 @@ import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from pathlib import Path
 
 from paho.mqtt import publish
 
@@ -27,6 +28,7 @@ WARM_ZONE = "C180"
 ZONES = (WARM_ZONE, "C300", "C400")
 FIRST_PAGE = f"too warm: room_{WARM_ZONE}"
 
+_SETTINGS = Path(__file__).with_suffix(".toml")
 _READINGS_QUERY = "SELECT ?t ?reading { ?reading sosa:hasSimpleResult ?t }"
 _STEP = Decimal("0.0001")
 _SCHEMA = """
@@ -49,7 +51,7 @@ _PREFIXES = """
 
 
 class MonitoredBuilding:
-    """The tutorial's folder, its devices and its pager. `broker` is the broker in production.
+    """The building's folder, its devices and its pager. `broker` is the broker in production.
 
     Attributes:
         env: Additional environment variables for the brokers.
@@ -68,7 +70,7 @@ class MonitoredBuilding:
         self._brokers = []
         (folder / "shapes.ttl").write_text(read_tutorial_file("shapes.ttl"))
         recorder = f'[outputs.recorder]\nurl = "{self.recorder.url}"\nquery = "{_READINGS_QUERY}"\n'
-        self.settings.write_text(f"{read_tutorial_file('broker.toml')}\n{recorder}")
+        self.settings.write_text(f"{_SETTINGS.read_text()}\n{recorder}")
         self.edit("shapes.ttl", str(folder / "shapes.ttl"))
         self.edit("localhost:1883", f"127.0.0.1:{mosquitto.port}")
         self.edit("localhost:5000", f"127.0.0.1:{self.pager.port}")

@@ -1,4 +1,31 @@
-"""The rule for meters as `docs/reference/http.md` states it, applied to a whole series without any optimization."""
+"""The rule for meters, applied to a whole series without any optimization.
+
+The first case that fits a fall of the meter applies:
+
+- Falls by over 10% from a value that lasted at most two hours, but not below the positive value before that: a spike,
+  which is ignored.
+- Falls, and within two hours falls again by over 10%: one fall. The reading halfway down is ignored.
+- Falls, and *returns* with a *jump* or after it *wavers*. A *total* need only return *promptly*.: a dropout. The
+  readings in between are ignored.
+- Falls by at most 10%, or below zero: a correction, which counts as negative.
+- Falls to more than 50 *usual rises*: a reset, because a used meter was installed. The step counts as nothing.
+- Falls otherwise: a reset. The step counts as a rise from zero.
+
+The terms mean:
+
+- *returns*: the meter has at least its earlier reading again, either *promptly* or within 200 readings other than zero.
+- *promptly*: with its next change, or within a week and 1,000 readings other than zero. With `restarts=false`, that is
+  100,000 readings.
+- *nearby rises*: the rises within a week and 1,000 changes of the fall, except the first one after any fall.
+- *usual rise*: the median of the nearby rises. It is scaled up for a step that spans a gap.
+- *total*: a meter with `restarts=false`, and never one with `restarts=true`. Otherwise, one that makes at least half of
+  its nearby rises within 10% of its earlier reading, or has fewer than two.
+- *jump*: one step makes up a quarter of the fall, and is more than two usual rises. Unless `restarts` is false, it must
+  be more than 50 if the return takes over 12 hours, or over two with `restarts=true`. Without nearby rises, the quarter
+  suffices, except with `restarts=true`.
+- *wavers*: at least twice, and at least once for every four rises, the meter falls by over 5% of the whole fall and by
+  less than half of its reading.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rule that judges a meter's falls. `docs/reference/http.md` states it for users.
+"""The rule that judges a meter's falls. `tests/support/naive_meter.py` states it exactly.
 
 Theory of operation
 -------------------

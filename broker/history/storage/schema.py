@@ -1,8 +1,28 @@
-"""The formats of a history's SQLite file, and connections to it. `docs/reference/history.md` has the tables.
+"""The formats of a history's SQLite file, and connections to it.
 
 A closed file has format 1, with all points in the table `points`. While a broker records, and after it was killed, the
 file has format 2: that table is called `merged_points`, the latest points are in `new_points`, and `points` is a view
 of both. So other programs find all points under one name, and version 0.3.0 either reads all or refuses the file.
+
+`docs/reference/history.md` describes the tables that other programs read. The others have these columns, whose times
+are in microseconds since 1970 unless the name ends in `_ms`:
+
+- `key_terms`: an index of the keys: the `text` of each term, its `position`, and the `series`.
+- `state`: one row: the `sequence` and `record_time_ms` of the last record that the file covers, its `definition` and
+  `graphs` as JSON, the last update's time as `stamp_ms` and `stamp_us`, and an unused `commit_count`.
+- `last_point`: the last journal record that gave a point, from which a changed query is applied.
+- `last_definition`: the `definition` with which the file is recorded, also while `state` has none because a
+  reconciliation is due.
+- `divergence`: the `start_ms` and `end_ms` of the periods in which the writer or leader had another definition.
+- `competing_values`: the columns of `points`, for each row where the query has several for one point. `time` is null in
+  a history of states.
+- `edits`: the `number`, `id`, `kind`, `time_ms` and `counts` of each recent edit.
+- `edited_points`: the number of an `edit`, and the columns of a point that it has removed or replaced. Without a
+  `type`, a rename has created the point. They are deleted after eight days.
+- `added_points`: for as long, the `edit_id` of a backfill, and the `points` that it has added, as JSON compressed with
+  zlib.
+- `tombstones`: in a history of readings, the `time`, `key_hash` and `value_hash` of each point that an older edit has
+  removed or replaced. Only `max_age` deletes them.
 """
 
 from __future__ import annotations

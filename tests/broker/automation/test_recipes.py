@@ -11,11 +11,22 @@ from support.alarms import ALARM_TRIGGERS
 from support.automation import AutomatedBroker
 from support.clocked import SECOND, START, time_literal
 
-PAGE = (Path(__file__).parents[3] / "docs" / "use" / "alarms.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs" / "reference" / "triggers.md").read_text(encoding="utf-8")
 ALARM_RECIPE = {"triggers": ALARM_TRIGGERS}
+LAST_CHANGED_UPDATE = """
+DELETE { ?sensor b:lastTemperature ?last ; b:changedAt ?before }
+INSERT { ?sensor b:lastTemperature ?t ; b:changedAt ?now }
+WHERE {
+  ?sensor <urn:t> ?t
+  FILTER NOT EXISTS { ?sensor b:lastTemperature ?t }
+  OPTIONAL { ?sensor b:lastTemperature ?last ; b:changedAt ?before }
+  BIND(NOW() AS ?now)
+}"""
+LAST_CHANGED = {"triggers": {"changed": {"update": LAST_CHANGED_UPDATE}}}
 ALARM_COUNTS = "SELECT (COUNT(?a) AS ?raised) (COUNT(?t) AS ?cleared) { ?a a :Alarm OPTIONAL { ?a :clearedAt ?t } }"
-# The page's prefix `b:` gets the namespace that the tests write as `:`.
+# The prefixes of the recipes get the namespace that the tests write as `:`.
 PREFIXES = {
+    "ex": "http://example.org/",
     "b": "http://example.org/",
     "xsd": "http://www.w3.org/2001/XMLSchema#",
 }
@@ -88,7 +99,7 @@ def test_delay_of_waiting_readings_is_measured_by_their_times(start, values_by_a
 
 def test_counter_counts_each_event_once(start):
     for events, expected in [(1, 1), (30, 31), (0, 31)]:
-        with start(read_recipe("A counter")) as broker:
+        with start(read_recipe("Write a trigger")) as broker:
             broker.update(f"INSERT DATA {{ {'[] :opened :front . [] :opened :back . ' * events} }}")
             assert broker.select("SELECT ?door ?n { ?door :count ?n }") == [f"back {expected}", f"front {expected}"]
             assert len(broker.quads) == 2
@@ -96,7 +107,7 @@ def test_counter_counts_each_event_once(start):
 
 def test_last_changed_ignores_equal_values_and_restarts(start):
     for minute, (value, changed_minute) in enumerate([(20, 1), (20, 1), (21, 3), (20, 4), (20, 4)], 1):
-        with start(read_recipe("Last changed")) as broker:
+        with start(LAST_CHANGED) as broker:
             broker.advance(60 * minute)
             set_temperature(broker, value)
             assert broker.select("SELECT ?t { :a :changedAt ?t }") == [f"2027-01-15T08:0{changed_minute}:00Z"]

@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import re
 import signal
 import time
-import tomllib
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 from paho.mqtt import publish
 from support.feeds import FeedServer
+from support.guide import read_settings
 from support.kafka_topics import create_topic, produce
 from support.reloading import write_settings
 from support.sharing import SharedDatasetCluster
@@ -26,11 +24,9 @@ from triplewire.broker.model import Update
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.ports import ListeningAddresses
 
-PAGE = (Path(__file__).parents[3] / "docs" / "use" / "alarms.md").read_text(encoding="utf-8")
-RECIPE = "".join(re.findall(r'```{ .toml [^\n]*title="broker.toml" }\n(.*?)```', PAGE, re.DOTALL))
 SENSORS = [f"s{number}" for number in range(20)]
 STOP_S = 840
-LIMITS = "INSERT { ?s b:limit 30 } WHERE { VALUES ?s { <urn:s0> <urn:s1> } }"
+LIMITS = "INSERT { ?s ex:limit 30 } WHERE { VALUES ?s { sensor:s0 sensor:s1 } }"
 
 
 @pytest.fixture
@@ -41,17 +37,18 @@ def pager():
 
 
 def list_pages(pager):
-    return [request.body.decode() for request in pager.came]
+    return [json.loads(request.body)["text"] for request in pager.came]
 
 
 def build_settings(url, pager, silence="PT5M"):
-    sections = tomllib.loads(RECIPE.replace("http://localhost:5000/alarms", pager.url).replace("PT5M", silence))
-    sections["alarms"]["too_warm"]["for"] = "3m"
-    sections["inputs"]["sensors"] |= {
-        "url": url,
-        "bindings": {"name": "id", "t": "celsius", "at": "time"},
-        "types": {"t": "xsd:decimal", "at": "xsd:dateTime"},
-    }
+    sections = read_settings("use/inputs.md", "use/alarms.md")
+    sections["outputs"]["pager"]["url"] = pager.url
+    sections["alarms"]["too_high"]["for"] = "3m"
+    sections["alarms"]["silent"]["when"] = sections["alarms"]["silent"]["when"].replace("PT5M", silence)
+    sensors = sections["inputs"]["sensors"]
+    sensors |= {"url": url, "bindings": {"sensor": "id", "value": "celsius", "time": "time"}}
+    sensors["types"]["time"] = "xsd:dateTime"
+    sections["inputs"] = {"sensors": sensors}
     return sections
 
 
@@ -101,8 +98,8 @@ async def test_start_raises_the_alarms_of_the_stop_and_no_others(serve, mosquitt
     for age_s in range(STOP_S - 120, -1, -120):
         send(mosquitto, build_readings(age_s, warm=["s1"] if 240 <= age_s <= 480 else []))
     async with serve(sections):
-        await until(lambda: {"silent: dying", "no longer too_warm: s1"} <= {*list_pages(pager)})
-    assert sorted(list_pages(pager)) == ["no longer too_warm: s1", "silent: dead", "silent: dying", "too_warm: s1"]
+        await until(lambda: {"silent: dying", "no longer too_high: s1"} <= {*list_pages(pager)})
+    assert sorted(list_pages(pager)) == ["no longer too_high: s1", "silent: dead", "silent: dying", "too_high: s1"]
 
 
 @pytest.fixture
@@ -117,7 +114,7 @@ async def stopped_site(request, serve, feed, pager):
     sections = build_settings(feed.url, pager)
     if request.param == "output":  # the output itself compares the times
         condition = sections.pop("alarms")["silent"]["when"]
-        query = f"SELECT ?key (b:silent AS ?rule) {{ ?key <urn:at> ?at FILTER({condition}) }}"
+        query = f"SELECT ?sensor (ex:silent AS ?rule) {{ ?sensor ex:time ?time FILTER({condition}) }}"
         sections["outputs"]["pager"]["query"] = query
     sections["inputs"]["sensors"] |= {"each": "$body"}
     feed.document = json.dumps(build_readings(STOP_S, ["working", "dying"])).encode()

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import time
-import tomllib
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 from support.feeds import FeedServer, encode_readings
 from support.following import rows
+from support.guide import read_settings
 from support.reloading import ReloadableBroker, write_settings
 from support.sharing import SharedDatasetCluster
 from support.subscriber import Subscriber, values
@@ -29,7 +27,6 @@ from triplewire.broker.server.parts.summaries import SummariesPart
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.settings.checking import check_settings
 
-MANUAL = Path(__file__).parents[4] / "docs" / "use" / "summaries.md"
 BASE = {
     "sparql": {"prefixes": {"": EX, "h": "urn:triplewire:history:"}},
     "history": {"values": {"query": "SELECT * { ?s :value ?v }", "key": "s", "value": "v"}},
@@ -286,24 +283,26 @@ def test_next_writer_continues_its_summaries_and_drops_the_others(kafka, start, 
 
 
 def test_examples_of_the_manual_raise_and_clear_their_alarms(start):
-    def send(history, key, values_by_age_in_minutes):
+    def send(key, values_by_age_in_minutes):
         now = datetime.now(UTC)
         readings = values_by_age_in_minutes.items()
-        backfill(broker, history, [(key, (now - timedelta(minutes=age)).isoformat(), value) for age, value in readings])
+        backfill(
+            broker, "readings", [(key, (now - timedelta(minutes=age)).isoformat(), value) for age, value in readings]
+        )
 
     def list_open_alarms():
         return [row.removeprefix(EX) for row in rows(broker, "SELECT ?key { ?key <urn:triplewire:openAlarm> [] }")]
 
-    blocks = re.findall(r"```{ .toml [^\n]*\n(.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL)
-    sections = tomllib.loads("".join(blocks))
+    sections = read_settings("use/history.md", "use/summaries.md")
     for summary in sections["summaries"].values():
         summary["every_s"] = 0.1
     broker = start(sections)
-    send("temperatures", "spike", {20: 99, 5: 20, 1: 35})
-    send("meters", "thrifty", {47 * 60: 100, 25 * 60: 130, 60: 140})
-    send("temperatures", "warm", {5: 35, 1: 29})
-    send("meters", "wasteful", {47 * 60: 100, 25 * 60: 110, 60: 140})
+    update(broker, "INSERT DATA { ex:thrifty a ex:Meter . ex:wasteful a ex:Meter }")
+    send("spike", {20: 99, 5: 20, 1: 35})
+    send("thrifty", {47 * 60: 100, 25 * 60: 130, 60: 140})
+    send("warm", {5: 35, 1: 29})
+    send("wasteful", {47 * 60: 100, 25 * 60: 110, 60: 140})
     wait_until(lambda: list_open_alarms() == ["warm", "wasteful"], message=list_open_alarms)
-    send("temperatures", "warm", {0: 20})
+    send("warm", {0: 20})
     wait_until(lambda: list_open_alarms() == ["wasteful"])
     assert broker.health()["status"] == "ok"

@@ -117,7 +117,7 @@ def test_subscription_gains_a_row_at_its_due_time_however_the_now_comparison_is_
 
 
 def test_subscription_to_todays_zoneless_date_switches_to_the_next_date_at_midnight():
-    """This is the recipe of docs/use/subscriptions.md."""
+    """This is the recipe of docs/reference/subscriptions.md."""
     clocked = ManualClockCore(every_s=10**6)
     clocked.update("INSERT DATA { :today :on '2027-01-15'^^xsd:date . :tomorrow :on '2027-01-16'^^xsd:date }")
     subscription = clocked.subscribe("SELECT ?s { ?s :on ?day FILTER(?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))) }")

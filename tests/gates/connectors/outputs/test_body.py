@@ -198,7 +198,8 @@ async def test_localtime_uses_the_system_zone_by_default(connector, engine, rece
 async def test_chat_example_of_the_manual_gives_no_false_all_clear(connector, engine, receiver):
     page = (Path(__file__).parents[4] / "docs/use/outputs.md").read_text(encoding="utf-8")
     settings = tomllib.loads(re.search(r"\[outputs\.chat\][^`]*", page)[0])["outputs"]["chat"]
-    async with connector("outputs", **settings | {"url": receiver.url}) as health:
+    settings |= {"url": receiver.url, "query": settings["query"].replace("ex:value", "<urn:t>")}
+    async with connector("outputs", **settings) as health:
         await engine.scheduler.submit(Update("INSERT DATA { <urn:oven> <urn:t> 32, 33 }"))
         await until(lambda: health()["sent"])
         await engine.scheduler.submit(Update("DELETE DATA { <urn:oven> <urn:t> 32 }"))

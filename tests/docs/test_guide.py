@@ -1,0 +1,73 @@
+"""The recipes of the manual work together, unedited, in one broker."""
+
+from __future__ import annotations
+
+import csv
+import io
+from contextlib import closing
+
+import httpx
+import pytest
+from browser.audit import save_screenshots
+from browser.dashboards import table_rows, tile
+from playwright.sync_api import expect
+from support.book_pages import PageRun
+from support.guide import DOCS, QUICK_START, RECIPE_PAGES, read_blocks, read_settings
+from support.pages import chromium, open_page
+
+from triplewire.broker.config import Config, build_section
+
+SENSOR = "http://example.org/sensor/"
+FURTHER_RECIPE_PAGES = ["use/summaries.md", "use/history-queries.md", "use/outputs.md"]
+
+
+def select(url, query):
+    response = httpx.get(f"{url}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=30)
+    rows = list(csv.reader(io.StringIO(response.raise_for_status().text)))[1:]
+    return [[cell.removeprefix(SENSOR) for cell in row] for row in rows]
+
+
+def test_settings_of_all_recipes_fit_into_one_file():
+    config = build_section(Config, read_settings(*RECIPE_PAGES, *FURTHER_RECIPE_PAGES))
+    assert config.history.keys() == {"readings", "meters"}
+
+
+def test_guide_tutorial_and_demo_record_the_same_readings():
+    history = read_settings("use/history.md")["history"]["readings"]
+    demo = (DOCS.parent / "conf/stations/files/broker.toml").read_text(encoding="utf-8")
+    tutorial = (DOCS / "building.md").read_text(encoding="utf-8")
+    for text in (demo, tutorial):
+        assert f'[history.readings]\nquery = "{history["query"]}"\nkey = "{history["key"]}"' in text
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.timeout(900)
+def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with closing(PageRun(tmp_path)) as guide:
+        for page in (QUICK_START, *RECIPE_PAGES):
+            for block in read_blocks(page):
+                guide.run(block)
+        url = guide.brokers[8000].http
+        # The park is in an RDF file, the register, the MQTT input, the observations and the backfill.
+        query = """SELECT ?name ?area ?value ?observed ?lowest {
+            sensor:park rdfs:label ?name ; ex:in ?area ; ex:value ?value .
+            { SELECT (COUNT(*) AS ?observed) { [] <http://www.w3.org/ns/sosa/madeBySensor> sensor:park } }
+            SERVICE h:readings { [] h:key sensor:park ; h:min ?lowest } }"""
+        assert select(url, query) == [["Park", "http://example.org/north", "18.5", "2", "8.5"]]
+        # The feed's readings are months old.
+        silent = "SELECT ?sensor { ?sensor tw:openAlarm/tw:rule tw:alarms:silent FILTER(?sensor = sensor:island) }"
+        assert select(url, silent) == [["island"]]
+        assert httpx.get(f"{url}/health", timeout=30).json()["problems"] == {}
+    with closing(PageRun(tmp_path)) as restarted, chromium() as browser:
+        restarted.run(next(block for block in read_blocks(QUICK_START) if block.text.startswith("triplewire serve")))
+        _check_pages(browser, restarted.brokers[8000].http)
+
+
+def _check_pages(browser, url):
+    with open_page(browser, url, "dashboards?stored=town") as page:
+        expect(page.locator(".tile[data-state=live]")).to_have_count(4)
+        expect(table_rows(page, "Highest readings").first).to_contain_text("Harbor")
+        expect(tile(page, "Sensors that have had an alarm").locator(".chart-plot")).to_be_visible()
+        save_screenshots(page, "town")

@@ -1,0 +1,48 @@
+"""The pages of the manual's guide, and the steps of it that other pages build on."""
+
+from __future__ import annotations
+
+import tomllib
+from pathlib import Path
+
+from .book_blocks import FencedBlock, parse_fenced_blocks
+
+DOCS = Path(__file__).parents[2] / "docs"
+QUICK_START = "quickstart.md"
+# These add to the broker of the quick start. The tutorial has a folder of its own, and deployment needs systemd.
+RECIPE_PAGES = [
+    f"use/{name}.md"
+    for name in ("rdf", "subscriptions", "inputs", "import", "alarms", "history", "dashboards", "programs")
+]
+# A page that links to one of these sections expects that its reader has followed it.
+_HEADINGS_BY_LINK = {
+    "quickstart.md#start-a-broker": (QUICK_START, "## Start a broker"),
+    "history.md#record-readings": ("use/history.md", "## Record readings"),
+}
+
+
+def read_blocks(page: str) -> list[FencedBlock]:
+    return parse_fenced_blocks((DOCS / page).read_text(encoding="utf-8"))
+
+
+def read_required_blocks(page: str) -> list[FencedBlock]:
+    """Return the code blocks of other pages that must have run before those of a page."""
+    text = (DOCS / page).read_text(encoding="utf-8")
+    blocks = []
+    for link, (required_page, heading) in _HEADINGS_BY_LINK.items():
+        if link not in text:
+            break
+        section = (DOCS / required_page).read_text(encoding="utf-8").partition(heading)[2].partition("\n## ")[0]
+        blocks += parse_fenced_blocks(section)
+    return blocks
+
+
+def read_settings(*pages: str) -> dict:
+    """Return the settings that a reader has after the quick start and some further pages."""
+    blocks = [block for page in (QUICK_START, *pages) for block in read_blocks(page)]
+    return tomllib.loads("\n".join(block.text for block in blocks if block.title == "broker.toml"))
+
+
+def read_pager() -> str:
+    (program,) = (block.text for block in read_blocks("use/alarms.md") if block.title == "pager.py")
+    return program
