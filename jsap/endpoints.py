@@ -53,7 +53,7 @@ def build_http_endpoint(operation: str, protocol: JsonMembers, host: str | None)
     method = get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "URL_ENCODED_POST"
     return Endpoint(
         _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL_KEY),
-        method.upper().replace("URLENCODED", "URL_ENCODED"),  # the SEPA article's Listing 13 has the first spelling
+        method.upper().replace("URLENCODED", "URL_ENCODED"),  # the SEPA article's Listing 13 writes URLENCODED
         (get_string(settings, "format", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "JSON").upper(),
     )
 

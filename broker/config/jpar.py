@@ -120,7 +120,7 @@ def read_endpoint_jpar(path: Path) -> dict[str, dict[str, Any]]:
         if not isinstance(operation_settings, dict) or not isinstance(operation_settings.get("path"), str):
             raise ConfigError(f"{path}: sparql11protocol.{operation}.path must be a string")
         method = str(operation_settings.get("method", "POST")).upper()
-        method = method.replace("URLENCODED", "URL_ENCODED")  # the SEPA article has the first spelling
+        method = method.replace("URLENCODED", "URL_ENCODED")  # the SEPA article writes URLENCODED
         if method not in _SPARQL_ENDPOINT_HTTP_METHODS:
             raise ConfigError(
                 f"{path}: sparql11protocol.{operation}.method must be one of {', '.join(_SPARQL_ENDPOINT_HTTP_METHODS)}"

@@ -1,8 +1,8 @@
-"""Finding the relative IRIs that a file leaves to be resolved against its own location.
+"""Finding the relative IRIs in a file that are resolved against the file's location.
 
-That is legal (RFC 3986, 5.1.3), but it puts the name of a local folder into the data. Oxigraph does not say whether it
-has used the base. So the file is parsed with a base in a scheme that nobody uses, and an IRI in that scheme is the
-proof. The parser itself thus decides what the file's own `@base` covers.
+Such IRIs are legal (RFC 3986, 5.1.3), but they put the name of a local folder into the data. Oxigraph does not report
+whether it has used the base IRI. So the file is parsed with a probe: a base IRI in a scheme that nobody uses. Any
+parsed IRI in that scheme must have been relative. The parser itself thus decides what the file's own `@base` covers.
 
 Parsing a large file again would slow down its load, so a search of the bytes first rules out nearly all files without
 such an IRI. In JSON-LD, the context decides which strings are IRIs, so only the first triples are checked instead.
@@ -63,7 +63,7 @@ _XML_RELATIVE_IRI_REGEXES: Final = (
 def find_base_warnings(formats: Mapping[RdfFile, RdfFormat]) -> Iterator[str]:
     """Yield a warning for each of the first few files whose location is the base of one of their IRIs."""
     warnings = (
-        f"{file.name} has relative IRIs, such as <{iri:.100}>, which get its location {file.base_iri} as their base"
+        f"{file.name} has relative IRIs, such as <{iri:.100}>, which are resolved against its location {file.base_iri}"
         for file, format_ in formats.items()
         if (iri := find_relative_iri(file, format_)) is not None
     )
@@ -73,7 +73,7 @@ def find_base_warnings(formats: Mapping[RdfFile, RdfFormat]) -> Iterator[str]:
 def find_relative_iri(file: RdfFile, format_: RdfFormat) -> str | None:
     """Return the first IRI in a file's quads that depends on `file.base_iri`, as a relative IRI, or None.
 
-    The search ends silently at an error in the file, which is left to its loader.
+    The search ends silently at an error in the file, because loading the file reports that error.
     """
     with suppress(SyntaxError, UnreadableFile, MemoryError):
         if not _may_have_relative_iris(file, format_):

@@ -78,7 +78,7 @@ def can_skip_first_error(file: RdfFile, format_: RdfFormat) -> bool:
         return False
     skipped: list[InvalidStatement] = []
     try:
-        _has_errors(file, format_)
+        _has_errors(file, format_)  # raises `SyntaxError` for an unclosed quote or bracket, which cannot be skipped
         for _ in _select_valid_quads(file, format_, skipped.append):
             if skipped:
                 break

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
-StoreTaker: TypeAlias = Callable[[], pyoxigraph.Store]  # hands over a store in memory that already has data
+StoreTaker: TypeAlias = Callable[[], pyoxigraph.Store]  # returns an in-memory store that already has data
 
 
 def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> EmbeddedStore | EndpointStore:

@@ -1,4 +1,4 @@
-"""Percent-encoding of an ID that becomes part of an IRI. Inputs and imports share it, so their IRIs are the same."""
+"""Percent-encoding of an ID that becomes part of an IRI. Inputs and imports both use it, so their IRIs match."""
 
 from __future__ import annotations
 

@@ -66,16 +66,16 @@ def list_messages(name: str, numbers: list[dict[str, int]], url: str, access: Cr
 
     A terminal shows only the start of a long body. A pipe or file gets the whole messages.
     """
-    shortens = is_terminal()
+    should_shorten = is_terminal()
     shortened_count = 0
     for page in _request_pages("GET", url, access, _build_messages_path(name), numbers):
         for message in page["messages"]:
-            shown = _shorten_message(message) if shortens else message
+            shown = _shorten_message(message) if should_shorten else message
             shortened_count += shown != message
             print(json.dumps(shown))
     if shortened_count:
         count = format_count(shortened_count, "message")
-        print(f"note: {count} shortened; to get them whole, send the output to a file or a pipe", file=sys.stderr)
+        print(f"note: {count} shortened; for the full text, send the output to a file or a pipe", file=sys.stderr)
 
 
 def _shorten_message(message: Mapping[str, Any]) -> dict[str, Any]:

@@ -155,7 +155,8 @@ def load(  # noqa: PLR0917 - one for each option
     with only prefixes or comments gets a warning, and so do decimals that are too long to compare, and datatypes that
     the store changes, such as xsd:int.
 
-    A broker does not keep the prefixes of a file. The command prints those that it lacks, as lines for its settings.
+    A broker does not keep the prefixes of a file. The command prints the prefixes that the broker lacks, as
+    lines to add to the broker's settings.
     """
     with closing(FilePreparer(format_, context_files, skip_invalid=skip_invalid, base_iri=base_iri)) as preparer:
         formats = preparer.prepare(files)
@@ -165,7 +166,10 @@ def load(  # noqa: PLR0917 - one for each option
             raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
         if base_iri is None:
             for warning in find_base_warnings(preparer.source_formats):
-                print(f"warning: {escape_control_characters(warning)}; --base sets another", file=sys.stderr)
+                print(
+                    f"warning: {escape_control_characters(warning)}; use --base to set another base IRI",
+                    file=sys.stderr,
+                )
         with _progress_bar(formats) as advance:
             if data is not None:
                 quad_count = load_into_directory(formats, data, engine, graph, advance)

@@ -43,7 +43,7 @@ class FilePreparer:
         base_iri: The base of relative IRIs in a file that sets none, or None for the file's location.
 
     Attributes:
-        source_formats: The documents with their formats, before skipping turned any into N-Quads.
+        source_formats: The original format of each document. Skipping invalid statements can convert it to N-Quads.
         skipped_count: The number of statements that were left out.
     """
 
@@ -97,7 +97,7 @@ class FilePreparer:
         original = file
         if format_ in JSON_LD_FORMATS:
             file = self._contexts.inline(file)
-        # Only now, because a relative link to a context must still find the file beside this one.
+        # The base is replaced after inlining, because a relative link to a context refers to the file's location.
         if self._base_iri is not None:
             file = replace(file, base_iri=self._base_iri)
         self.source_formats[file] = format_

@@ -19,8 +19,8 @@ _MAX_LINE_CHARS: Final = 500
 def print_missing_prefixes(prefixes: Mapping[str, str], client: SparqlClient | None) -> None:
     """Print the prefixes whose names the broker lacks on standard error, as lines for its settings.
 
-    `client` is None for a stopped broker, whose settings are unknown. A server that does not publish its prefixes gets
-    no advice.
+    `client` is None for a stopped broker, whose settings are unknown. Nothing is printed for a server that does not
+    publish its prefixes.
     """
     lines = {
         name: line
@@ -45,7 +45,7 @@ def print_missing_prefixes(prefixes: Mapping[str, str], client: SparqlClient | N
 
 
 def _format_setting(name: str, iri: str) -> str | None:
-    """Return a prefix as a line of TOML, or None if a broker would refuse it. Valid ones need no escapes."""
+    """Return a prefix as a line of TOML, or None if a broker would refuse it. A valid prefix needs no escapes."""
     if not is_valid_prefix_name(name) or not is_absolute_iri(iri) or len(name) + len(iri) > _MAX_LINE_CHARS:
         return None
     key = name if name.isascii() and name.isidentifier() else f'"{name}"'

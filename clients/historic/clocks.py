@@ -17,7 +17,7 @@ from .plan import TimeFormat
 
 # With a single letter, these fields read one or two digits, unless more digits follow directly.
 _ZERO_PADDED_PATTERN_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
-_UNITS = ("epoch_s", "epoch_ms", "epoch_us", "epoch_ns")
+_EPOCH_FORMATS = ("epoch_s", "epoch_ms", "epoch_us", "epoch_ns")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -47,7 +47,7 @@ def make_leading_zeros_optional(pattern: str) -> str:
 
 
 def _parse_with_format(text: str, format_: str, first_year: int) -> datetime | None:
-    if format_ in _UNITS:
+    if format_ in _EPOCH_FORMATS:
         try:
             return _parse_epoch(text, format_)
         except OverflowError:
@@ -65,7 +65,7 @@ def _parse_epoch(text: str, format_: str) -> datetime | None:
         return None
     nanos = int(match[2] + (match[3] or "")[:9].ljust(9, "0"))
     # A time beyond the year 9999 must have been counted in a smaller unit.
-    for unit in range(_UNITS.index(format_), 4):
+    for unit in range(_EPOCH_FORMATS.index(format_), 4):
         if int(match[2]) < 253_402_300_800 * 1000**unit:
             micros = nanos // 1000 ** (unit + 1)
             break

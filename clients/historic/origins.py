@@ -49,7 +49,7 @@ class FileOrigins:
         return self.find_original(file).removeprefix(self._common_folder) if self.folder else file.name
 
     def restore_names(self, text: str) -> str:
-        """Replace the paths of the temporary folder and of its files in a message."""
+        """Replace the paths of the temporary folder and of its files in a message with those of the originals."""
         if not self.folder or self.folder not in text:
             return text
         names = "|".join(map(re.escape, sorted(self.originals, key=len, reverse=True)))

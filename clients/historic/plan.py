@@ -282,7 +282,8 @@ class MappingSource:
     options: tuple[tuple[str, str], ...] = ()
     keep: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
     drop: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
-    # The user's files, if `path` has copies of them. The `repr` identifies a mapping in stored manifests and logs.
+    # The user's files, if `path` has copies of them. The field is left out of the `repr`, because that text identifies
+    # a mapping in stored manifests and logs.
     origins: FileOrigins = field(default=FileOrigins(), repr=False, compare=False)
 
     @property

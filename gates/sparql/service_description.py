@@ -106,8 +106,8 @@ async def send_service_description(
 ) -> None:
     """Send the service description as RDF, or redirect a browser to the query editor.
 
-    `accepts_updates` says whether this path also accepts updates. A client that may read no graph learns nothing of
-    `dataset_config`.
+    `accepts_updates` says whether this path also accepts updates. The texts of `dataset_config` are left out for a
+    client that may not read any graph.
 
     Raises:
         NotAcceptable: The client accepts none of the RDF formats.

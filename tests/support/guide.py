@@ -9,7 +9,8 @@ from .book_blocks import FencedBlock, parse_fenced_blocks
 
 DOCS = Path(__file__).parents[2] / "docs"
 QUICK_START = "quickstart.md"
-# These add to the broker of the quick start. The tutorial has a folder of its own, and deployment needs systemd.
+# The recipes on these pages extend the broker of the quick start. The tutorial is left out because it has a folder of
+# its own, and the page on deployment because it needs systemd.
 RECIPE_PAGES = [
     f"use/{name}.md"
     for name in ("rdf", "subscriptions", "inputs", "import", "alarms", "history", "dashboards", "programs")
@@ -44,5 +45,6 @@ def read_settings(*pages: str) -> dict:
 
 
 def read_pager() -> str:
+    """Return the source of the example program `pager.py` from the page about alarms."""
     (program,) = (block.text for block in read_blocks("use/alarms.md") if block.title == "pager.py")
     return program

@@ -19,8 +19,8 @@ are in microseconds since 1970 unless the name ends in `_ms`:
 - `edits`: the `number`, `id`, `kind`, `time_ms` and `counts` of each recent edit.
 - `edited_points`: the number of an `edit`, and the columns of a point that it has removed or replaced. Without a
   `type`, a rename has created the point. They are deleted after eight days.
-- `added_points`: for as long, the `edit_id` of a backfill, and the `points` that it has added, as JSON compressed with
-  zlib.
+- `added_points`: the `edit_id` of a backfill, and the `points` that it has added, as JSON compressed with zlib. These
+  rows are also deleted after eight days.
 - `tombstones`: in a history of readings, the `time`, `key_hash` and `value_hash` of each point that an older edit has
   removed or replaced. Only `max_age` deletes them.
 """

@@ -1,7 +1,7 @@
 """The RDF files that `triplewire serve FILE...` serves from memory.
 
-The files fill a store before the broker starts. So no client sees a part of them, and the start infers and validates as
-it does for a data directory that `triplewire load --data` has filled.
+The files are loaded into a store before the broker starts, so no client sees partly loaded data. At startup, the broker
+runs inference and validation as it does for a data directory that `triplewire load --data` has filled.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ class ServedFiles:
     """The quads and the prefixes of some files, read for a broker with the settings `config`.
 
     Attributes:
-        prefixes: The prefixes that the files declare and the settings do not. The first file to declare one decides.
+        prefixes: The prefixes that the files declare and the settings do not. If several files declare a prefix, the
+            first declaration is used.
 
     Raises:
         click.UsageError: The broker's dataset is not only in its own memory, or a file is not RDF.
@@ -58,7 +59,7 @@ class ServedFiles:
                 print_warning(warning)
 
     def take_store(self) -> Store:
-        """Return the filled store, and forget it, so that its memory is freed when a compaction replaces it."""
+        """Return the filled store and drop the reference to it, so that it is freed when a compaction replaces it."""
         store = self._store
         self._store = Store()
         return store
@@ -83,7 +84,9 @@ class ServedFiles:
                 continue  # XML and JSON-LD allow more than SPARQL does
             namespace_in_force = configured_prefixes.get(name) or self.prefixes.setdefault(name, namespace)
             if namespace_in_force != namespace:
-                print_warning(f"{name}: means <{namespace_in_force}> in queries, not <{namespace}> as in {file.name}")
+                print_warning(
+                    f"the prefix {name}: means <{namespace_in_force}> in queries, not <{namespace}> as in {file.name}"
+                )
 
 
 def _check_is_in_memory(config: Config) -> None:

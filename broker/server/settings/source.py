@@ -40,7 +40,7 @@ class SettingsSource:
         return self.add_file_prefixes(loaded)
 
     def add_file_prefixes(self, loaded: config.Config) -> config.Config:
-        """Return the settings with those of `file_prefixes` that they do not declare themselves."""
+        """Return the settings with `file_prefixes` added. A prefix that the settings declare takes precedence."""
         prefixes = {**self.file_prefixes, **loaded.sparql.prefixes}
         return replace(loaded, sparql=replace(loaded.sparql, prefixes=prefixes))
 

@@ -91,8 +91,9 @@ class HistoryDestination:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.
             if examples := find_disjoint_keys(client, self.name, files.read_lines()):
                 print_warning(
-                    f"this import shares no key with the history {self.name}, so it starts new series. It has keys "
-                    f"such as {examples.backfill_key:.300}, and the history such as {examples.history_key:.300}. "
+                    f"this import shares no key with the history {self.name}, so it starts new series. "
+                    f"The import has keys such as {examples.backfill_key:.300}, "
+                    f"and the history has keys such as {examples.history_key:.300}. "
                     "If they should be the same, run `triplewire import undo`, and correct the mapping"
                 )
 

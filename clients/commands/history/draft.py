@@ -70,12 +70,13 @@ class _LocalSample(click.Path):
     "time_columns",
     metavar="COLUMN",
     multiple=True,
-    help="Column with the time of the readings. Repeat it if several have parts of it, date first.  [detected]",
+    help="Column with the time of the readings. If the time spans several columns, give each, date first.  [detected]",
 )
 @click.option(
     "--time-format",
     metavar="PATTERN",
-    help="Format of that time, such as 'dd.MM.yyyy HH:mm' or epoch_s. Spaces join several columns.  [detected]",
+    help="Format of the time, such as 'dd.MM.yyyy HH:mm' or epoch_s. Several time columns are joined with spaces."
+    "  [detected]",
 )
 @click.option("--zone", type=ZoneParam(), help="Time zone of the times without an offset, such as Europe/Berlin.")
 @click.option("--sensor", metavar="NAME", help="Name of the one sensor that made all readings.")
@@ -91,7 +92,7 @@ class _LocalSample(click.Path):
     "kept_columns",
     metavar="COLUMN",
     multiple=True,
-    help="Column of values to import, which can be any column. Repeat it for each.  [detected]",
+    help="Column of values to import, even one with text. Repeat the option for each column.  [detected]",
 )
 @spark_options
 @click.argument("file", type=_LocalSample(exists=True, path_type=Path))
@@ -114,8 +115,8 @@ def draft(
     things without times is drafted as a register.
 
     On a terminal, the command asks for the zone, the sensor and the columns of values, unless an option or the file
-    states them. If it has a question, it asks for the time column first. Elsewhere it guesses. Check the lines that are
-    marked as guesses. A column of JSON is named by its path, such as latest.value.
+    states them. If it asks any of these questions, it first asks for the time column. Without a terminal, it guesses.
+    Check the lines that are marked as guesses. In JSON, a column is named by its path, such as latest.value.
 
     The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
     readings, as `triplewire import --dry-run` does.
@@ -167,7 +168,7 @@ def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> N
 
 
 def _list_likely_causes(drafted: Draft) -> list[str]:
-    """Return notes on the guesses of a failed draft that its rejected rows do not show."""
+    """Return notes on the guesses that may have made a draft fail, which the rejected rows do not reveal."""
     if isinstance(drafted, RegisterDraft):
         return []
     notes = []
@@ -175,7 +176,7 @@ def _list_likely_causes(drafted: Draft) -> list[str]:
         notes.append("the format of the time was not recognized: give it with --time-format")
     if drafted.header_line > 1:
         notes.append(
-            f"line {drafted.header_line} was taken for the header, so the lines above it are not read. If that is "
+            f"line {drafted.header_line} was used as the header, so the lines above it are not read. If that is "
             "wrong, remove any other table above or beside the readings, and give each row a date"
         )
     return notes

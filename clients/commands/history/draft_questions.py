@@ -49,7 +49,7 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
 
     Raises:
         SourceError: The file cannot be drafted, or lacks a column that `corrections` names.
-        click.BadParameter: One of `kept_columns` does not exist, or cannot have the values.
+        click.BadParameter: One of `kept_columns` does not exist, or cannot be used as a column of values.
         click.Abort: The user has not answered.
     """
     drafted = _draft(file, corrections)
@@ -77,8 +77,8 @@ def _draft(file: Path, corrections: DraftCorrections) -> Draft:
 
 def _describe_guessed_kind(drafted: Draft) -> str:
     if isinstance(drafted, MappingDraft):
-        return "the rows were taken for readings: if they are things, such as stations, draft with --as register"
-    return "the rows were taken for the things of a register: if they are readings, draft with --as readings"
+        return "the rows were treated as readings: if they are things, such as stations, draft with --as register"
+    return "the rows were treated as the things of a register: if they are readings, draft with --as readings"
 
 
 def _keep_columns(
@@ -135,7 +135,7 @@ def _ask_for_time(drafted: Draft, corrections: DraftCorrections) -> DraftCorrect
     )
     if guess and not has_other_questions:
         return corrections  # A script that gives the other options must not wait for an answer.
-    question = "Which column has the time? If several have parts of it, give the date first."
+    question = "Which column has the time? If it spans several columns, give the date first."
     keywords: dict[str, tuple[str, ...]] = {} if guess else {_NONE: ()}
     columns = _ask_for_columns(question, _list_examples(drafted), keywords, guess)
     if not columns:

@@ -170,7 +170,8 @@ def _store_group_validity(builder: RdfTermColumnBuilder, rule: QuadMappingRule, 
 def _collect_rejection_messages(table: SourceTable, explanations: list[Column]) -> Column:
     """Return an array of the distinct messages that explain why a source row was rejected.
 
-    A CSV line that cannot be parsed also gets a hint about unclosed quotes, and binary data gets its own.
+    A CSV line that cannot be parsed also gets a hint about unclosed quotes, and a row with binary data gets
+    `BINARY_ROW_HINT`.
     """
     if table.mapping_source.format == "csv" and not table.mapping_source.multiline:
         explanations = [

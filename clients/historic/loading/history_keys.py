@@ -21,7 +21,9 @@ class KeyExamples(NamedTuple):
 
 
 def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[bytes]) -> KeyExamples | None:
-    """Return an example of each side if both have keys and share none. `lines` are the backfill's rows of TSV.
+    """Return one key of a backfill and one of a history if both have keys but share none, and otherwise None.
+
+    `lines` are the backfill's rows in TSV.
 
     Raises:
         ClientError: The history cannot be read.
@@ -30,7 +32,7 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
     first_key = next(keys, None)
     if first_key is None:
         return None
-    # Usually the first key is known. Then neither the rest of the backfill nor that of the history is read.
+    # Usually the history has the backfill's first key. Then the other keys of both need not be read.
     first_term = first_key.partition(b"\t")[0].decode()
     if first_term.startswith("<") and first_key in _read_keys(client, history_name, first_term[1:-1]):
         return None

@@ -39,7 +39,7 @@ class DraftCorrections:
         sensor_name: The name of that one sensor.
         units: A symbol or an IRI for each value column. An empty text means no unit.
         series_units: A symbol or an IRI for each name, if one value column has several properties or entities.
-        value_columns: The only columns whose values become readings. They can be any columns, even those of texts.
+        value_columns: The only columns whose values become readings. Any column can be chosen, even one with text.
         ignored_columns: The numeric columns that have no readings.
         kind: Whether the rows are readings or the things of a register. A register takes its IDs from
             `sensor_columns`, and applies `date_order` and `zone` to all its times.

@@ -89,7 +89,7 @@ def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
         lines.append(f"# left out, as they are lists: {', '.join(map(repr, sheet.list_fields))}")
     if sheet.object_fields:
         names = ", ".join(map(repr, sheet.object_fields))
-        lines.append(f"# left out, as most records have an object there: the plain values of {names}")
+        lines.append(f"# left out, as these fields are objects in most records: the plain values of {names}")
     return lines
 
 

@@ -54,7 +54,7 @@ def open_table_sample(files: tuple[Path, ...]) -> Iterator[CsvSample]:
 
 
 def _read_sample(files: tuple[Path, ...]) -> CsvSample:
-    """Read the sample of the first file, even if its times have no known format. The user can then name them."""
+    """Read the sample of the first file, even if no times are recognized, so that the user can name their column."""
     try:
         sheet = replace(read_csv_sample(files[0]), files=files)
     except SourceError:

@@ -84,7 +84,7 @@ class MappingDraft:
     value_columns: tuple[str, ...] = ()
     """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
     header_line: int = 0
-    """The number of the line that was taken for the header, or 0 if there is none."""
+    """The number of the line that is used as the header, or 0 if there is none."""
 
 
 def draft_mapping_from_csv(path: Path) -> str:

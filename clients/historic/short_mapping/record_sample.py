@@ -54,7 +54,7 @@ class RecordSample(CsvSample):
         labels: A name for each column like the header of a CSV file, from which its role can be guessed.
         geometry_columns: The columns whose cells are GeoJSON geometries.
         list_fields: The fields that are no columns, because they have lists.
-        object_fields: The fields that are no columns, because they have objects more often than values.
+        object_fields: The fields that are not columns, because they have objects more often than plain values.
     """
 
     source: MappingSource
@@ -66,7 +66,7 @@ class RecordSample(CsvSample):
     object_fields: tuple[str, ...] = ()
 
     @property
-    def value_members(self) -> tuple[int, ...]:
+    def value_member_columns(self) -> tuple[int, ...]:
         """The columns whose path ends with `value`."""
         return tuple(index for index, path in enumerate(self.paths) if _is_value_member(path))
 
@@ -93,7 +93,7 @@ class RecordSample(CsvSample):
         """
         for name in names:
             if name in self.list_fields:
-                raise SourceError(f"{name!r} has lists, and a column has one value in each record")
+                raise SourceError(f"{name!r} has lists, but a column needs a single value in each record")
             if name in self.object_fields:
                 raise SourceError(f"{name!r} is an object in most records: name one of its members")
         path_names = tuple(format_column_name(path, self.source.format) for path in self.paths)

@@ -109,20 +109,20 @@ def detect_column_roles(
     time_indexes: Sequence[int],
     sensor_columns: tuple[int, ...] | None = None,
     *,
-    chosen_values: tuple[int, ...] = (),
-    value_members: tuple[int, ...] = (),
+    chosen_value_columns: tuple[int, ...] = (),
+    value_member_columns: tuple[int, ...] = (),
 ) -> ColumnRoles:
     """Guess which CSV columns hold measurements, units, the sensor and the observed property.
 
     The time columns in `time_indexes` are skipped. `sensor_columns` are guessed only if they are None.
 
-    `chosen_values` are measurement columns whatever they contain. They join the guessed ones, but a single one
-    replaces the guess if a column names the property. `value_members` are the columns whose JSON path ends with
-    `value`, which their labels do not show.
+    `chosen_value_columns` are the columns that the user has chosen. They become measurement columns whatever they
+    contain, in addition to the guessed ones. But if another column names the property, a single chosen column replaces
+    the guess. `value_member_columns` are the columns whose JSON path ends with `value`, which their labels do not show.
     """
     sensor_doubt = ""
     tags = _find_influxdb_tags(sheet) if sensor_columns is None else ()
-    if tags := tuple(index for index in tags if index not in chosen_values):
+    if tags := tuple(index for index in tags if index not in chosen_value_columns):
         sensor_columns = tags
         sensor_doubt = "the tags of an InfluxDB series name its sensor"
     elif sensor_columns is None and TITLE_FIELD in sheet.column_names:
@@ -134,20 +134,20 @@ def detect_column_roles(
         if index not in (*time_indexes, *(sensor_columns or ()))
         and (any(sheet.column_cells(index)) or _is_late_value_or_unit_column(sheet, index))
     ]
-    guessed_values = {index for index in candidates if _is_measurement_column(sheet, index)}
-    values = tuple(sorted(guessed_values.union(chosen_values)))
+    guessed_value_columns = {index for index in candidates if _is_measurement_column(sheet, index)}
+    values = tuple(sorted(guessed_value_columns.union(chosen_value_columns)))
     texts = [
         index for index in candidates if index not in values and not sheet.column_names[index].startswith("column ")
     ]
     property_column = next(
         (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
     )
-    if len(chosen_values) > 1:
+    if len(chosen_value_columns) > 1:
         property_column = None  # A row that names its property has only one value.
     empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
     mapped_values = values
     if property_column is not None:
-        mapped_values = chosen_values or _guess_single_value_column(sheet, values, empty, value_members)
+        mapped_values = chosen_value_columns or _guess_single_value_column(sheet, values, empty, value_member_columns)
     units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     if sensor_columns is None:
         sensor = find_sensor_column(sheet, texts, time_indexes, () if property_column is None else (property_column,))
@@ -192,13 +192,18 @@ def detect_column_roles(
         ),
         sensor_doubt=sensor_doubt,
         text_value_columns=tuple(
-            index for index in chosen_values if index not in guessed_values and _has_mostly_text(sheet, index)
+            index
+            for index in chosen_value_columns
+            if index not in guessed_value_columns and _has_mostly_text(sheet, index)
         ),
     )
 
 
 def _guess_single_value_column(
-    sheet: CsvSample, numeric_columns: tuple[int, ...], empty_columns: Sequence[int], value_members: Sequence[int]
+    sheet: CsvSample,
+    numeric_columns: tuple[int, ...],
+    empty_columns: Sequence[int],
+    value_member_columns: Sequence[int],
 ) -> tuple[int, ...]:
     """Return the column with the value of rows that name their property, or an empty tuple if there is none."""
     # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
@@ -208,9 +213,11 @@ def _guess_single_value_column(
         for index in (*numeric_columns, *empty_columns)
         if _VALUE_HEADER_REGEX.fullmatch(sheet.column_names[index])
     ]
-    preferred += [index for index in value_members if index in numeric_columns]
+    preferred += [index for index in value_member_columns if index in numeric_columns]
     # The label of `result.value` is `result`, which is not the header of a measurement.
-    preferred += [index for index in value_members if any(map(NUMBER_REGEX.fullmatch, sheet.column_cells(index)))]
+    preferred += [
+        index for index in value_member_columns if any(map(NUMBER_REGEX.fullmatch, sheet.column_cells(index)))
+    ]
     return (*preferred, *numeric_columns)[:1]
 
 

@@ -102,8 +102,8 @@ def _detect_corrected_roles(
         sheet,
         time_indexes,
         sensor_indexes,
-        chosen_values=tuple(sorted(set(sheet.find_columns(corrections.value_columns or ())))),
-        value_members=sheet.value_members if isinstance(sheet, RecordSample) else (),
+        chosen_value_columns=tuple(sorted(set(sheet.find_columns(corrections.value_columns or ())))),
+        value_member_columns=sheet.value_member_columns if isinstance(sheet, RecordSample) else (),
     )
 
 

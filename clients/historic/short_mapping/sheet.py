@@ -105,7 +105,7 @@ class CsvSample:
         return _guess_used_columns(self.column_names, self.first_data_rows)
 
     def pad_short_row(self, record: Sequence[str], names: Sequence[str]) -> Sequence[str]:
-        """Add the last cells that a row of a file with the columns `names` lacks, if the import would accept it."""
+        """Pad a short row with empty cells to the width of `names`, if the import would accept the row."""
         if len(record) >= len(names):
             return record
         return _pad_row(record, len(names), count_required_cells(names, self._likely_used_columns, self.delimiter))
@@ -394,9 +394,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
 
 
 def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> list[tuple[str, ...]]:
-    """Pad the rows that lack only last cells which a draft would not use, such as remarks beside the first rows.
+    """Pad the short rows whose missing trailing cells a draft would not use, such as remarks that few rows have.
 
-    The header is taken to be the last line without a time that has a row directly below it, and complete rows.
+    The header is assumed to be the last line that is not data, is directly above a data row, and has as many cells as
+    some data row below it.
     """
     is_row = list(map(_has_time_and_number, records))
     last_index_by_width = {len(record): index for index, record in enumerate(records) if is_row[index]}

@@ -77,6 +77,7 @@ class CsvLayout:
     unit_rows: tuple[tuple[str, ...], ...] = ()
     """The last of `preamble_cells`, which are below the header."""
     first_rows: tuple[tuple[str, ...], ...] = ()
+    """The first data rows, split into cells."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +138,7 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
     has_wrong_encoding = any("\N{REPLACEMENT CHARACTER}" in name for name in layout.columns)
     lacks_columns = bool(expected.names) and not expected.names & set(layout.columns)
     if source.header:
-        # A logger that loses power leaves arbitrary bytes between its rows, so a good header settles the question.
+        # A logger that loses power leaves arbitrary bytes between its rows, so a file with a valid header is text.
         is_binary = (has_wrong_encoding or lacks_columns) and ("\0" in text or _has_many_control_characters(text))
     else:
         is_binary = not layout.preamble_lines and _has_many_control_characters(text[:_BINARY_SIGNATURE_CHARS])
@@ -157,15 +158,16 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
 
 
 def _has_many_control_characters(text: str) -> bool:
-    """Return whether a text has more kinds of control characters than delimiters and frames explain."""
+    """Return whether a text has more distinct control characters than delimiters and message framing would need."""
     return len(set(CONTROL_CHARACTER_REGEX.findall(text))) > _MAX_KINDS_OF_CONTROL_CHARACTERS
 
 
 def count_required_cells(columns: Sequence[str], used_names: Collection[str], delimiter: str) -> int:
     """Return the fewest cells that a valid row can have.
 
-    A row may lack unused last cells. Its own last cell must be unused too, because the line may be cut off within that
-    cell. Aligned columns must be complete, because there a blank cell shifts the later ones.
+    A row may lack trailing cells that the mapping does not use. The last cell of such a short row must be unused too,
+    because the line may be cut off within that cell. A row that is delimited by whitespace must be complete, because a
+    blank cell shifts the later cells to the left.
     """
     used_positions = [position for position, name in enumerate(columns, start=1) if name in used_names]
     if not used_positions or delimiter == WHITESPACE_DELIMITER:

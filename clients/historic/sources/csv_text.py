@@ -11,7 +11,7 @@ from .unpacked import decode_content, open_source_file
 
 
 def read_csv_lines(path: Path, encoding: str, errors: str = "replace") -> Iterator[str]:
-    """Yield the lines of a file, which may be compressed, with their ends. A file in UTF-16 overrides `encoding`.
+    """Yield the lines of a possibly compressed file with their line endings. Detected UTF-16 overrides `encoding`.
 
     Raises:
         SourceError: The file cannot be read, or the encoding is unknown.

@@ -1,8 +1,8 @@
 """Compares the UTC offset that each CSV file states with the zone of the mapping, for both engines.
 
 A mapping is drafted from one file and then used for others, which may have been exported with another offset. In a
-zone with daylight saving time, the offset depends on the date, so it is compared at the times of the
-file's first rows. A longer local file is also taken to have rows for each day up to the time of its last ones.
+zone with daylight saving time, the offset depends on the date, so it is compared at the times of the file's first rows.
+For a longer local file, it is also compared once for each day between the first rows and the last row.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _TIME_WITH_OFFSET_REGEX: Final = re.compile(r":[0-9.,]+ ?(?:[AP]M ?)?(?:Z|UTC|GM
 
 
 class OffsetCheck:
-    """A collector of the files of one source whose stated offset the mapping's zone does not have."""
+    """A collector of the files of one source that state an offset which contradicts the mapping's zone."""
 
     def __init__(self, expected: ExpectedColumns, origins: FileOrigins) -> None:
         self._origins = origins
@@ -58,7 +58,7 @@ class OffsetCheck:
                 later_days = []
                 if first_times and len(_list_offsets_since_1970(zone)) > 1:
                     last_times = _read_wall_times(layout, read_last_rows(), (column, place), time, time_format)
-                    later_days = _list_days_beyond(first_times, last_times)
+                    later_days = _list_days_between(first_times, last_times)
                 if not _has_offset(zone, offset, first_times + later_days):
                     files = self._files_by_contradiction.setdefault((offset, zone), {})
                     files[self._origins.find_short_name(file)] = None
@@ -99,7 +99,7 @@ def _find_applied_zone(time_format: TimeFormat, cells: dict[str, str]) -> str:
 
 
 def _read_last_rows(file: Path, layout: CsvLayout) -> list[list[str]]:
-    """Return the last rows of a local file. Return none if it is remote or damaged, which its reader reports."""
+    """Return the last rows of a file, or no rows if the file is remote or damaged. The import reports the damage."""
     tail = b""
     try:
         with open_source_file(file) as (content, _):
@@ -111,7 +111,7 @@ def _read_last_rows(file: Path, layout: CsvLayout) -> list[list[str]]:
         return []
 
 
-def _list_days_beyond(first_times: list[datetime], last_times: list[datetime]) -> list[datetime]:
+def _list_days_between(first_times: list[datetime], last_times: list[datetime]) -> list[datetime]:
     """Return a time for each day between a file's first rows and its last row, which can be earlier or later."""
     if not last_times:
         return []

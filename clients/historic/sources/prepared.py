@@ -76,8 +76,8 @@ def _convert_parquet_types(source: MappingSource, stack: ExitStack) -> MappingSo
         return source
     folder = _create_folder(stack)
     originals = {}
-    for file, place in plan_copies(source, files).items():
-        target = folder / place
+    for file, copy_path in plan_copies(source, files).items():
+        target = folder / copy_path
         if target.exists():
             raise SourceError(f"{source.name} has two files named {target.name}: import them separately")
         target.parent.mkdir(parents=True, exist_ok=True)

@@ -135,7 +135,7 @@ class StackedTables:
                     writer.writerow(self._align_cells(line, columns, ""))
 
     def _align_cells(self, line: _Line, columns: Sequence[str], title: str) -> list[str]:
-        """Return the cells of a line in the joined table. A line with too few or too many cells keeps that fault."""
+        """Return the cells of a line in the joined table. A line with too few or too many cells stays invalid."""
         own_columns = line.table.columns
         is_short = len(line.cells) < len(own_columns)
         if is_short and len(line.cells) < count_required_cells(own_columns, self._names, self._source.delimiter):

@@ -19,7 +19,7 @@ from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
 
 from .missing import build_missing_value_pattern, parse_finite_number
-from .unpacked import SUFFIXES_OF_SPARK
+from .unpacked import SUFFIXES_READ_BY_SPARK
 
 PARSED_ROW_COLUMN: Final = "row"
 FILE_URI_COLUMN: Final = "file"
@@ -30,7 +30,7 @@ PARSE_ERROR_COLUMN: Final = "fault"
 LINES_PER_ROW_COLUMN: Final = "height"
 
 _MAX_COLUMNS_IN_ERROR_MESSAGE: Final = 30
-_FILE_SUFFIX_PATTERN: Final = rf"\.[^.]*(?:{'|'.join(map(re.escape, SUFFIXES_OF_SPARK))})?\z"
+_FILE_SUFFIX_PATTERN: Final = rf"\.[^.]*(?:{'|'.join(map(re.escape, SUFFIXES_READ_BY_SPARK))})?\z"
 JSON_END_MARKER: Final = "\u2404 end"
 _NON_FINITE_JSON_NUMBER_PATTERN: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
 

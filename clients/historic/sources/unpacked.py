@@ -1,6 +1,7 @@
 """Lists, opens and unpacks the local files of a source. No other module of the import detects how a file is packed.
 
-A file's first bytes decide, because browsers unpack downloads and keep their names. There are two ways to the content:
+The packing is detected from a file's first bytes, because browsers unpack downloads without renaming them. There are
+two ways to read the content:
 
 - `open_source_file` decompresses gzip, bzip2 and xz while the caller reads. Spark does the same for gzip and bzip2,
   but trusts the suffix.
@@ -8,7 +9,8 @@ A file's first bytes decide, because browsers unpack downloads and keep their na
   workbook as CSV, and compressed files that the reader cannot handle. A source has one path, so its other files are
   copied there too. A source without such files is read in place.
 
-The name of a copy gives the same `$file` as the name of its original, and the copies keep the order of the originals.
+A copy is named so that the column `$file` has the same value as for the original. The copies also keep the order of
+the originals.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ _ARCHIVE_SUFFIXES: Final = (".zip", *SPREADSHEET_SUFFIXES)
 _COMPRESSION_SUFFIXES: Final = (".gz", ".bz2", ".xz")
 _SUFFIXES_FOR_BOTH_ENGINES: Final = (".gz", ".bz2")
 SUFFIXES_ONLY_FOR_SPARK: Final = (".zst", ".lz4", ".snappy", ".deflate")
-SUFFIXES_OF_SPARK: Final = _SUFFIXES_FOR_BOTH_ENGINES + SUFFIXES_ONLY_FOR_SPARK
+SUFFIXES_READ_BY_SPARK: Final = _SUFFIXES_FOR_BOTH_ENGINES + SUFFIXES_ONLY_FOR_SPARK
 _COLUMNAR_FORMATS: Final = ("parquet", "orc")
 _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
 _EXCEL_LOCK_FILE_PREFIX: Final = "~$"
@@ -61,11 +63,11 @@ _UNPACKING_ERRORS: Final = (UnreadableFile, BadZipFile, EOFError, zlib.error, OS
 
 @dataclass(frozen=True, slots=True)
 class _Content:
-    """An open file or member of an archive, which may be compressed. `place` is the relative path for its copy."""
+    """An open file or member of an archive, which may be compressed. `copy_path` is the relative path of its copy."""
 
     stream: io.BufferedReader
     original: str
-    place: PurePath
+    copy_path: PurePath
     is_workbook: bool = False
 
 
@@ -124,17 +126,17 @@ def read_content_heads(path: Path, max_count: int, size: int) -> list[tuple[str,
         for file in list_local_files(str(path)):
             with closing(_read_contents(file, str(file), PurePath(file.name))) as contents:
                 for content in contents:
-                    head = b"" if content.is_workbook else _open_content(content.stream).read(size)
-                    heads.append((remove_compression_suffix(content.place.name), head))
+                    head = b"" if content.is_workbook else _open_decompressed(content.stream).read(size)
+                    heads.append((remove_compression_suffix(content.copy_path.name), head))
                     if len(heads) == max_count:
                         return heads
     return heads
 
 
 def read_stored_sample(file: Path, size: int) -> bytes | None:
-    """Return what the first `size` stored bytes of a file decompress to, or None unless it is plain or gzip.
+    """Read the first `size` bytes of a file as it is stored, and decompress them if the file is in gzip format.
 
-    The other formats decompress only whole blocks.
+    Return None for a file that is packed in any other way, because those formats decompress only whole blocks.
 
     Raises:
         SourceError: The file cannot be read.
@@ -153,7 +155,7 @@ def has_compressed_suffix(name: str) -> bool:
     return name.lower().endswith(_ARCHIVE_SUFFIXES + _COMPRESSION_SUFFIXES + SUFFIXES_ONLY_FOR_SPARK)
 
 
-def _open_content(stream: io.BufferedReader) -> io.BufferedReader:
+def _open_decompressed(stream: io.BufferedReader) -> io.BufferedReader:
     """Return a stream that decompresses another, or that same stream if it is not compressed.
 
     Raises:
@@ -173,7 +175,7 @@ def open_source_file(file: Path) -> Iterator[tuple[io.BufferedReader, Callable[[
     """
     try:
         with file.open("rb") as stored:
-            yield _open_content(stored), stored.tell
+            yield _open_decompressed(stored), stored.tell
     except (OSError, UnreadableFile) as error:
         raise SourceError(f"{file} can't be read: {error}") from error
 
@@ -207,7 +209,8 @@ def open_unpacked_files(path: Path, format_: str) -> Iterator[tuple[MappingSourc
 def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator[MappingSource]:
     """Yield a source whose files `open_source_file` can read, or Spark if `for_spark` is set.
 
-    The copies end with the block. An error that the block raises names the user's files in place of the copies.
+    The copies are deleted when the block exits. An error that the block raises names the user's files in place of the
+    copies.
 
     Raises:
         SourceError: A file cannot be unpacked.
@@ -220,11 +223,11 @@ def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator
         folder = Path(folder_name)
         originals: dict[Path, str] = {}
         workbooks = set()
-        for file, place in plan_copies(source, files).items():
+        for file, copy_path in plan_copies(source, files).items():
             original = source.origins.find_original(file)
             # Spark skips subfolders of these formats. The IRIs of blank nodes depend on the paths of RDF files.
             is_flat = len(files) == 1 or source.format in _COLUMNAR_FORMATS
-            for content in _read_contents(file, original, place, is_flat=is_flat):
+            for content in _read_contents(file, original, copy_path, is_flat=is_flat):
                 with _translate_errors(content.original):
                     target = _write_copy(content, source, folder, for_spark=for_spark)
                 originals[target] = content.original
@@ -245,18 +248,20 @@ def redirect_source(source: MappingSource, folder: Path, originals: Mapping[Path
 def plan_copies(source: MappingSource, files: Sequence[Path]) -> dict[Path, PurePath]:
     """Return for each file of a source the relative path of a copy, in the same subfolders as far as Spark allows."""
     path = to_local_path(source.path)
-    root = path.absolute() if path.is_dir() else Path(os.path.commonpath([_normalize(file).parent for file in files]))
-    places = {}
+    root = (
+        path.absolute() if path.is_dir() else Path(os.path.commonpath([_normalize_path(file).parent for file in files]))
+    )
+    copy_paths = {}
     for file in files:
-        *subfolders, name = (file.absolute() if path.is_dir() else _normalize(file)).relative_to(root).parts
+        *subfolders, name = (file.absolute() if path.is_dir() else _normalize_path(file)).relative_to(root).parts
         # The matches of a glob can be in different folders, which Spark would take for partitions or skip.
         if source.format in _COLUMNAR_FORMATS and not path.is_dir() and not all("=" in part for part in subfolders):
             subfolders = []
-        places[file] = PurePath(*map(_make_visible, subfolders), name)
-    return places
+        copy_paths[file] = PurePath(*map(_make_visible, subfolders), name)
+    return copy_paths
 
 
-def _read_contents(file: Path, original: str, place: PurePath, *, is_flat: bool = False) -> Generator[_Content]:
+def _read_contents(file: Path, original: str, copy_path: PurePath, *, is_flat: bool = False) -> Generator[_Content]:
     """Yield a file, or if it is a zip archive, its members and those of the archives within it.
 
     Each stream is closed when the next is requested. The members are placed in a folder with the name of their archive,
@@ -266,13 +271,13 @@ def _read_contents(file: Path, original: str, place: PurePath, *, is_flat: bool 
         SourceError: The file cannot be read, or an archive is damaged.
     """
     with _translate_errors(original), file.open("rb") as stream:
-        yield from _expand(_Content(stream, original, place), 0, is_flat=is_flat)
+        yield from _expand_archives(_Content(stream, original, copy_path), 0, is_flat=is_flat)
 
 
-def _expand(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Content]:
-    if content.place.name.startswith(_EXCEL_LOCK_FILE_PREFIX):
+def _expand_archives(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Content]:
+    if content.copy_path.name.startswith(_EXCEL_LOCK_FILE_PREFIX):
         return
-    if not _is_archive(content.place.name, content.stream.peek(_MAGIC_BYTES)):
+    if not _is_archive(content.copy_path.name, content.stream.peek(_MAGIC_BYTES)):
         yield content
         return
     if depth == _MAX_ARCHIVE_DEPTH:
@@ -287,7 +292,9 @@ def _expand(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Conten
             content.stream.seek(0)
             yield replace(content, is_workbook=True)
             return
-        folder = content.place.parent if is_flat else content.place.with_name(_make_visible(content.place.name))
+        folder = (
+            content.copy_path.parent if is_flat else content.copy_path.with_name(_make_visible(content.copy_path.name))
+        )
         names = set()
         for number, member in enumerate(archive.infolist()):
             name = PurePath(member.filename).name
@@ -299,7 +306,7 @@ def _expand(content: _Content, depth: int, *, is_flat: bool) -> Iterator[_Conten
             if member.file_size:
                 with cast("io.BufferedReader", archive.open(member)) as stream:
                     inner = _Content(stream, f"{content.original}/{member.filename}", folder / name)
-                    yield from _expand(inner, depth + 1, is_flat=is_flat)
+                    yield from _expand_archives(inner, depth + 1, is_flat=is_flat)
 
 
 def _list_unpackable_files(source: MappingSource) -> list[Path]:
@@ -341,22 +348,22 @@ def _read_magic(file: Path) -> bytes:
 
 
 def _write_copy(content: _Content, source: MappingSource, folder: Path, *, for_spark: bool) -> Path:
-    """Copy a content into the folder, and return the new file. A workbook gets the name of its future CSV file."""
+    """Copy a file or member into `folder`, and return the copy. A workbook gets the name of its future CSV file."""
     stream = content.stream
-    name = content.place.name
+    name = content.copy_path.name
     if content.is_workbook:
-        name = f"{content.place.stem}.csv"
+        name = f"{content.copy_path.stem}.csv"
     elif _needs_decompression(name, stream.peek(_MAGIC_BYTES), source, for_spark=for_spark):
-        stream = _open_content(stream)
+        stream = _open_decompressed(stream)
         name = remove_compression_suffix(name)
     if name != _make_visible(name):
         raise SourceError(f"{content.original}: a name that starts with {name[0]!r} is hidden: rename the file")
-    target = folder / content.place.with_name(name)
+    target = folder / content.copy_path.with_name(name)
     if target.exists() and source.format in _COLUMNAR_FORMATS:
         raise SourceError(f"{source.name} has two files named {name}: import them separately")
     numbers = count(2)
     while target.exists():  # `may.csv` and `may.xlsx` must both keep their `$file`.
-        target = folder / content.place.parent / f"{name}-{next(numbers)}" / name
+        target = folder / content.copy_path.parent / f"{name}-{next(numbers)}" / name
     target.parent.mkdir(parents=True, exist_ok=True)
     with target.open("wb") as copy:
         shutil.copyfileobj(stream, copy)
@@ -395,7 +402,7 @@ def _convert_to_utf_8(file: Path, encoding: str) -> None:
     converted.replace(file)
 
 
-def _normalize(file: Path) -> Path:
+def _normalize_path(file: Path) -> Path:
     """Return an absolute path without `..`, and keep symbolic links, whose names give `$file`."""
     return Path(os.path.normpath(file.absolute()))
 

@@ -29,6 +29,7 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
     }
     update = [entry.sparql.split(), variables, entry.graphs.update_dataset(profile.graphs), prefixes, sparql.base_iri]
     paths = [config.bindings, config.format, config.each, config.times, config.zone, *config.before.split()]
-    if iri_templates := parse_iri_templates(config.types, profile.namespaces):  # keeps the stored digests of others
+    # Nothing is added for an input without templates, so that its stored digest stays valid.
+    if iri_templates := parse_iri_templates(config.types, profile.namespaces):
         paths.append(iri_templates)
     return hashlib.blake2b(json.dumps([update, paths], sort_keys=True).encode(), digest_size=16).hexdigest()

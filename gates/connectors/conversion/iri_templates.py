@@ -1,4 +1,4 @@
-"""Types such as `"sensor:{}"`, with which an input makes an IRI of an ID in a message."""
+"""Templates such as `"sensor:{}"` in the setting `types`, with which an input turns an ID in a message into an IRI."""
 
 from __future__ import annotations
 

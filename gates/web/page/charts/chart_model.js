@@ -72,7 +72,7 @@ export function planChart(variables, rows, options = {}, sparql = "") {
     }));
   });
   const mayGuess = options.type !== "line";
-  // Whole numbers by year are taken for counts, unless the user has asked for lines.
+  // Whole numbers by year are treated as counts, unless the user has asked for lines.
   const holdsCounts = ({ variable, items }) =>
     items.every(hasWholeNumbers) && ((hasYears && mayGuess) || isCountVariable(variable, sparql));
   const countPanels = type === "line" ? panels.filter(holdsCounts) : [];
@@ -93,7 +93,10 @@ export function planChart(variables, rows, options = {}, sparql = "") {
   };
 }
 
-/** Return whether all panels have a few series of counts, with empty periods or with a single series by year. */
+/**
+ * Return whether columns suit the panels better than lines. Every panel must have only a few series, all of counts.
+ * In addition, either some series has an empty period, or every panel has a single series by year.
+ */
 function suitsColumns(panels, hasYears) {
   if (!panels.every(({ period, items }) => period && items.length <= MAX_COLUMN_SERIES)) return false;
   if (hasYears && panels.every(({ items }) => items.length === 1)) return true;

@@ -13,13 +13,13 @@ const CALENDAR_PERIODS_MS = [365, 89, 28, 7, 1].map(days => days * DAY_MS); // t
 const CLOCK_CHANGE_MS = 3_600_000;
 const MIN_GAP_PERIODS = 1.5; // more than 1, because months and days differ in length
 
-/** Return whether the query counts into a variable. Its name says too little: ?peopleCount may be a sensor's reading. */
+/** Return whether a variable is bound to a COUNT. Its name is not enough: ?peopleCount may be a sensor's reading. */
 export const isCountVariable = (name, sparql) =>
   listSources(tokenize(sparql), name).some(text => /^count$/i.test(text));
 
 export const hasWholeNumbers = ({ points }) => points.every(([, value]) => Number.isInteger(value) && value >= 0);
 
-/** Return the length of the periods by which some series count, in years or else in milliseconds. */
+/** Return the length of the period over which the series are counted, in years or else in milliseconds. */
 export function findPeriod(series, hasYears) {
   const times = Float64Array.from(new Set(series.flatMap(({ points }) => points.map(([time]) => time)))).sort();
   if (hasYears) return findYearStep(times);

@@ -48,7 +48,7 @@ const OTHER_FILE_KINDS = {
 
 /** Classify a file as "rdf", "table", "profile", "query" or "update". Return null for any other file. */
 export async function detectFileKind(file) {
-  // Browsers cannot decompress these formats, so only the files that the broker reads itself may have them.
+  // Browsers cannot decompress these formats, so they are accepted only for tables, which the broker reads itself.
   const innerName = file.name.replace(/\.(?:bz2|xz)$/i, "");
   const extension = extensionOf(innerName);
   if (innerName !== file.name) return extension === "json" || OTHER_FILE_KINDS[extension] === "table" ? "table" : null;

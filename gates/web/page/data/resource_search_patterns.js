@@ -31,7 +31,7 @@ function foldCharacter(character) {
   return BASE_LETTERS.get(lowercase) ?? lowercase;
 }
 
-/** List the characters in FOLDED_RANGES that fold to one base letter or to several. */
+/** List the characters in FOLDED_RANGES that fold to `base`, which is one letter, or several for a ligature. */
 function listVariants(base) {
   if (charactersByBase === null) {
     const characters = FOLDED_RANGES.flatMap(([first, last]) =>
@@ -71,7 +71,12 @@ const addLowercase = digits => digits.replace(/[A-F]/g, digit => digit + digit.t
 const percentEncode = text =>
   Array.from(new TextEncoder().encode(text), byte => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`).join("");
 
-/** Write the pattern for a word from that for the spellings of one letter, and that for the accents after a letter. */
+/**
+ * Write the pattern for a word.
+ *
+ * @param writeLetter Returns the pattern for the spellings of one letter.
+ * @param accents The pattern for the accents that may follow a letter.
+ */
 function writeWordPattern(word, writeLetter, accents) {
   const letters = [...word.toWellFormed().normalize("NFC")].flatMap(character => [...foldCharacter(character)]);
   if (letters.length === 0) return escapeText(word); // the word has only accents

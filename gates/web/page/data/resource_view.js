@@ -40,7 +40,7 @@ let showsExactTerms = false; // stays as it is from one resource to the next
 const listValues = rows => [...new Set(rows.map(({ value }) => value.value))];
 
 /** Create the link that opens an http or https IRI of another site in a new tab. Return null for any other IRI. */
-function createOutsideLink(iri) {
+function createExternalLink(iri) {
   if (!/^https?:\/\//i.test(iri) || !isValidIri(iri) || !URL.canParse(iri)) return null;
   const { href, host, origin } = new URL(iri);
   if (origin === location.origin) return null;
@@ -164,7 +164,7 @@ export class ResourceView {
         { class: "resource-iri" },
         el("code", { class: "muted" }, this.iri),
         copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" }),
-        createOutsideLink(this.iri),
+        createExternalLink(this.iri),
       ),
     );
   }

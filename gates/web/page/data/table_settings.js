@@ -16,7 +16,7 @@ let listCount = 0;
  * `correct` is called with the corrections that the user changes. A value of undefined withdraws a correction.
  */
 export function createSettingsForm(settings, corrections, correct) {
-  // A column that becomes the time or the sensor no longer has values.
+  // A column that becomes the time or the sensor is removed from the columns of values.
   const correctKey = changes => {
     const keyColumns = changes.time_columns ?? changes.sensor_columns ?? [];
     correct({ ...changes, value_columns: corrections.value_columns?.filter(name => !keyColumns.includes(name)) });

@@ -137,8 +137,8 @@ export class Marks {
   }
 }
 
-/** Return the level of the color for a level that may be beyond the scale. */
-export const limitLevel = level => Math.max(0, Math.min(1, level));
+/** Clamp a level to the range 0 to 1, so that an outlier gets the color at the end of the scale. */
+export const clampLevel = level => Math.max(0, Math.min(1, level));
 
 const describeLimit = ({ word, amount }) => `${word.toLowerCase()} ${amount}`;
 
@@ -157,7 +157,7 @@ export function summarize(places) {
     subject: subjects.length === 1 ? subjects[0] : null,
     count: subjects.length,
     limits: [...new Set(exceedingPlaces.map(({ limit }) => limit))].sort((a, b) => b.direction - a.direction),
-    level: coloredPlaces.length ? limitLevel(meanLevel) : null,
+    level: coloredPlaces.length ? clampLevel(meanLevel) : null,
   };
 }
 

@@ -6,7 +6,7 @@ import { onThemeChange } from "../../charts/colors.js";
 import { el } from "../../ui/dom.js";
 import { findNearest } from "../clusters.js";
 import { DotRaster } from "../dot_raster.js";
-import { limitLevel, paint, summarize } from "../marks.js";
+import { clampLevel, paint, summarize } from "../marks.js";
 
 const SCALE = 2; // canvas pixels for each CSS pixel, which also smooths the edges on an ordinary screen
 const [MIN_RADIUS, MAX_RADIUS] = [1.25, 3]; // in CSS pixels
@@ -59,7 +59,7 @@ export class DotLayer {
       const y = Math.round(SCALE * (place.y - origin.y));
       if (place.limit) raster.add(x, y, 2, place.limit.id === "high" ? HIGH_INDEX : LOW_INDEX);
       else if (place.level === undefined) raster.add(x, y, 0, PLAIN_INDEX);
-      else raster.add(x, y, 1, Math.round(limitLevel(place.level) * LEVEL_STEPS));
+      else raster.add(x, y, 1, Math.round(clampLevel(place.level) * LEVEL_STEPS));
     }
     // A map that is hidden or outside the page has no size, and perhaps no styles.
     if (raster.width === 0 || raster.height === 0 || !canvas.isConnected) return;
