@@ -183,7 +183,7 @@ def load(  # noqa: PLR0917 - one for each option
             print(f"warning: {warning}", file=sys.stderr)
         prefixes: dict[str, str] = {}
         for file, source_format in preparer.source_formats.items():
-            prefixes |= read_prefixes(file, source_format)
+            prefixes = read_prefixes(file, source_format) | prefixes  # as in `serve`, the first file decides
     with create_client(url, access) if data is None else nullcontext() as prefix_client:
         print_missing_prefixes(prefixes, prefix_client)
 

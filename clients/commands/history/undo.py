@@ -61,7 +61,7 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
                 records.remove(record)
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
     if changes_dataset:
-        print("note: an archive still counts these readings, unless you read it with --as-of now", file=sys.stderr)
+        print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
 
 def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient) -> str:

@@ -22,13 +22,13 @@ from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, SourceFieldReference, TimeFormat
 
 from .csv_layout import CsvLayout, ExpectedColumns, create_csv_reader
-from .unpacked import build_file_name_cell, open_source_file
+from .unpacked import build_file_name_cell, decode_content, open_source_file
 from .utc_offsets import find_offset_in_label, find_offsets_above_table
 
 WRONG_ZONE_TAG: Final = "wrong zone: "
 """The start of a note about a contradiction, by which the commands make it a warning."""
-_BLOCK_BYTES: Final = 1 << 20
-_TAIL_BYTES: Final = 16 << 10
+_BLOCK_CHARS: Final = 1 << 20
+_TAIL_CHARS: Final = 16 << 10
 _TIME_WITH_OFFSET_REGEX: Final = re.compile(r":[0-9.,]+ ?(?:[AP]M ?)?(?:Z|UTC|GMT|[+-][0-9])", re.IGNORECASE)
 
 
@@ -100,12 +100,13 @@ def _find_applied_zone(time_format: TimeFormat, cells: dict[str, str]) -> str:
 
 def _read_last_rows(file: Path, layout: CsvLayout) -> list[list[str]]:
     """Return the last rows of a file, or no rows if the file is remote or damaged. The import reports the damage."""
-    tail = b""
+    tail = ""
     try:
         with open_source_file(file) as (content, _):
-            while block := content.read(_BLOCK_BYTES):
-                tail = (tail + block)[-_TAIL_BYTES:]
-        lines = tail.decode(errors="replace").splitlines()[1:]  # the first may be cut off
+            text = decode_content(content, "utf-8", "replace")
+            while block := text.read(_BLOCK_CHARS):
+                tail = (tail + block)[-_TAIL_CHARS:]
+        lines = tail.splitlines()[1:]  # the first may be cut off
         return list(create_csv_reader(lines, layout.delimiter))
     except (SourceError, csv.Error):
         return []

@@ -78,6 +78,12 @@ def test_stated_offset_is_compared_with_the_zone(tmp_path, time, text, contradic
     assert len(select_contradictions(report)) == contradicts
 
 
+def test_last_rows_of_a_file_in_utf16_are_checked(tmp_path):
+    mapping = write_mapping(tmp_path, 'zone = "Europe/Rome"', {})
+    (tmp_path / "data" / "a.csv").write_text(state(3600, list_hours("2024-01-01", 200)), encoding="utf-16")
+    assert select_contradictions(run_mapping_without_spark(mapping, {}, str(tmp_path / "out")))
+
+
 @pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
 def test_each_of_several_files_is_checked(tmp_path, request, engine):
     files = {"a": state(0), "b": state(3600), "c": state(0), "d": state(-7200), "e": TABLE}
