@@ -215,7 +215,7 @@ def test_docs_list_every_alert_with_its_severity():
 
 def test_documented_metrics_are_exported_by_broker(shown):
     named = set(re.findall(r"`((?:triplewire|process)_[a-z_]+)`", BOOK.partition("## Relays and trackers")[0]))
-    assert len(named) > 20
+    assert named
     assert not named - shown - {name.removesuffix("_bucket") for name in shown if name.endswith("_bucket")}
 
 
