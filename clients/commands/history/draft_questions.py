@@ -53,7 +53,8 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         click.Abort: The user has not answered.
     """
     drafted = _draft(file, corrections)
-    if not corrections.kind:
+    has_chosen_readings = isinstance(drafted, MappingDraft) and kept_columns and corrections.sensor_columns
+    if not corrections.kind and not has_chosen_readings:
         print_notes([_describe_guessed_kind(drafted)])
     if kept_columns:
         drafted, corrections = _keep_columns(file, drafted, corrections, kept_columns)

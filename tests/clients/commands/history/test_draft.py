@@ -102,6 +102,11 @@ def test_guessed_kind_names_the_option_for_the_other(content, other_kind, capsys
     assert other_kind in capsys.readouterr().err
 
 
+def test_chosen_sensor_and_value_leave_no_doubt_about_the_kind(capsys):
+    assert cli.run(["import", "draft", "lab.csv", "--sensor-column", "place_of_it", "--column", "temp"]) == 0
+    assert "--as register" not in capsys.readouterr().err
+
+
 def test_glob_is_drafted_and_its_mapping_reads_all_files(capsys):
     Path("hall.csv").write_text(READINGS)
     assert cli.run(["import", "draft", "*.csv", "--out", "m.toml", "--column", "rh"]) == 0
