@@ -89,6 +89,19 @@ def test_each_user_reads_only_their_own_notes(broker):
     assert select(broker, broker.headers("bob"), query) == ["ann,", "bob,of bob"]
 
 
+def test_subscription_with_two_graph_variables_reads_no_other_users_graph(broker):
+    for name, graph in (("ann", ANN), ("bob", BOB)):
+        update = f"INSERT DATA {{ GRAPH <{graph}> {{ :pair :left '{name}' ; :right '{name}' }} }}"
+        broker.update(update, broker.headers(name)).raise_for_status()
+    query = "SELECT ?left ?right { GRAPH ?g { :pair :left ?left } GRAPH ?h { :pair :right ?right } }"
+    settings = ClientSettings(ca_file=str(broker.authority.ca))
+    with (
+        connect(broker.running.https, authorization=partial(broker.token, "ann"), settings=settings) as app,
+        app.live(query) as results,
+    ):
+        assert list(next(iter(results)).rows) == [{"left": "ann", "right": "ann"}]
+
+
 @pytest.mark.slow
 def test_javascript_client_returns_the_iri_of_its_current_user(broker):
     source = """

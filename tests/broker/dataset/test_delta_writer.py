@@ -14,6 +14,7 @@ from support.deltas import EX, ModelDataset, examples, histories, quads
 from triplewire.broker.dataset import delta_writer
 from triplewire.broker.dataset.delta_writer import write_delta, write_delta_without_isolation
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.line_sets import QuadLines
 from triplewire.broker.model import QuadDelta
 
 P = NamedNode(f"{EX}p")
@@ -100,6 +101,14 @@ def test_replacing_thousands_of_blank_nodes_does_not_overflow_the_stack():
     write_delta(store, QuadDelta(blank_node_quads(3000, "old"), frozenset()))
     write_delta(store, QuadDelta(blank_node_quads(3000, "new"), blank_node_quads(3000, "old")))
     assert frozenset(store) == blank_node_quads(3000, "new")
+
+
+@pytest.mark.parametrize("write", [write_delta, write_delta_without_isolation])
+def test_large_delta_of_lines_keeps_the_labels_of_its_blank_nodes(write):
+    inserted = blank_node_quads(1500, "text") | {Quad(P, P, P, G)}
+    store = pyoxigraph.Store()
+    write(store, QuadDelta(QuadLines(inserted), frozenset()))
+    assert frozenset(store) == inserted
 
 
 def test_blank_node_inside_a_triple_term_keeps_its_identity():

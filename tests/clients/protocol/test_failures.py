@@ -49,6 +49,14 @@ def test_kind_depends_on_status_and_code(error, kind):
     assert classify_failure(error) is kind
 
 
+@pytest.mark.parametrize(("status", "code"), [(502, "sparql11_endpoint"), (503, "outcome_unknown")])
+def test_update_is_repeated_with_its_key_if_the_brokers_backend_has_failed(broker, status, code):
+    fault = build_brokers_error(status, code)
+    with open_proxy(broker, fault) as proxy, connect(proxy.url, settings=FAST) as app:
+        assert app.update(f"INSERT DATA {{ <urn:x:{code}> <urn:x:p> 1 }}").added == 1
+        assert proxy.faults == [fault]
+
+
 @pytest.mark.parametrize("fault", PROXY_FAULTS)
 def test_reads_are_retried_after_a_proxys_error(broker, fault):
     with open_proxy(broker, *[fault] * 10) as proxy, connect(proxy.url, settings=FAST) as app:

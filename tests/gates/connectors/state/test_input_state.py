@@ -58,6 +58,18 @@ def test_loss_outlasts_a_restart_until_its_report_has_ended(tmp_path, monkeypatc
         assert not state.losses.description
 
 
+def test_loss_whose_report_ends_while_the_input_runs_is_not_reported_after_a_restart(tmp_path, monkeypatch):
+    with monkeypatch.context() as patch, closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+        state.losses.record("inputs.a", "a loss")
+        assert not state.losses.needs_upkeep
+        patch.setattr(losses, "REPORT_DURATION_S", 0)
+        state.losses.report.resume("a loss")
+        assert state.losses.needs_upkeep
+        state.losses.run_upkeep()
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+        assert not state.losses.description
+
+
 def test_previous_mqtt_topic_is_reported_as_stale_until_the_new_subscription_is_confirmed():
     with closing(InputConnectorStateFile(None)) as state:
         assert state.record_pending_mqtt_subscription("a") == ([], False)
