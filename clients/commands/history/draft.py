@@ -92,7 +92,8 @@ class _LocalSample(click.Path):
     "kept_columns",
     metavar="COLUMN",
     multiple=True,
-    help="Column of values to import, even one with text. Repeat the option for each column.  [detected]",
+    help="Which of the detected columns of values to import. You can also name any other column, even one with text. "
+    "Repeat the option for each column.  [all]",
 )
 @spark_options
 @click.argument("file", type=_LocalSample(exists=True, path_type=Path))
