@@ -103,7 +103,7 @@ COMMANDS_BY_HELP_SECTION = {
     },
 }
 
-# Superseded commands. They keep working, but the help leaves them out.
+# Superseded commands. They keep working, and the help names their successors at its end.
 LEGACY_COMMANDS = {
     "history": LazyCommand(".history.history", "Use archive and import instead"),
     "token": LazyCommand(".login", "Use register and login --show instead"),

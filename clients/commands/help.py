@@ -27,10 +27,7 @@ class LazyCommand(NamedTuple):
 
 
 class LazyGroup(click.Group):
-    """A click group that lists its commands under headings, without importing them for `--help` or `--version`.
-
-    Its `legacy_commands` can be run, but the help leaves them out.
-    """
+    """A click group that lists its commands under headings, without importing them for `--help` or `--version`."""
 
     def __init__(
         self,
@@ -41,6 +38,7 @@ class LazyGroup(click.Group):
     ) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
         self._commands_by_section = commands_by_section
+        self._legacy_commands = legacy_commands
         self._commands_by_name = {
             name: lazy
             for commands in (*commands_by_section.values(), legacy_commands)
@@ -48,7 +46,7 @@ class LazyGroup(click.Group):
         }
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the names of the commands, in the order of the help, and then those of the legacy commands."""
+        """Return the names of the commands, in the order of the help."""
         return list(self._commands_by_name)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -75,7 +73,7 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands, grouped by section."""
         width = max(map(len, self._commands_by_name))
-        for heading, commands in self._commands_by_section.items():
+        for heading, commands in (*self._commands_by_section.items(), (_LEGACY_SECTION, self._legacy_commands)):
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
 

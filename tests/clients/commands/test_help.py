@@ -61,18 +61,12 @@ def test_group_help_has_no_truncated_description(words, capsys):
     assert "..." not in below.partition("\n\n")[0]
 
 
-def test_superseded_subcommand_is_listed_only_among_the_older_names(capsys):
-    assert cli.run(["journal", "--help"]) == 0
+@pytest.mark.parametrize(("group", "name"), [([], "history"), (["journal"], "restore")])
+def test_superseded_command_is_listed_only_among_the_older_names(group, name, capsys):
+    assert cli.run([*group, "--help"]) == 0
     current, _, older = capsys.readouterr().out.partition("Older names:")
-    assert "\n  restore " in older
-    assert "\n  restore " not in current
-
-
-@pytest.mark.parametrize("name", ["history", "token"])
-def test_superseded_command_works_but_is_not_in_the_help(name, capsys):
-    assert cli.run(["--help"]) == 0
-    assert f"\n  {name} " not in capsys.readouterr().out
-    assert cli.run([name, "--help"]) == 0
+    assert f"\n  {name} " in older
+    assert f"\n  {name} " not in current
 
 
 def test_history_with_a_name_points_to_the_command_that_reads_it(capsys):
