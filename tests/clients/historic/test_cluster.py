@@ -132,7 +132,7 @@ def test_csv_and_xlsx_are_imported_and_other_jobs_say_what_the_executors_lack(tm
     for name in ("csv", "xlsx"):
         code, messages = results[name]
         assert code == 0, messages
-        assert "a.csv:3:" in messages
+        assert f"a.{name}:3:" in messages
         assert read_parts(tmp_path / name) == sorted(f"{' '.join(quad[:3])} .\n".encode() for quad in quads)
         assert not list((tmp_path / name).glob("unpacked-*"))
     code, messages = results["items"]
