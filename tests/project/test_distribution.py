@@ -156,7 +156,7 @@ def check_demo(triplewire, folder, environment):
     with subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True) as demo:
         try:
             url = next(match[1] for line in demo.stdout if (match := re.match(r"Open (\S+)/#", line)))
-            points = httpx.get(f"{url}/history/bikes", headers={"Accept": "text/csv"}, timeout=30)
+            points = httpx.get(f"{url}/history/readings", headers={"Accept": "text/csv"}, timeout=30)
             other_site = {"Origin": "https://example.org"}
             update = httpx.post(f"{url}/update", data={"update": "CLEAR ALL"}, headers=other_site, timeout=30)
         finally:
