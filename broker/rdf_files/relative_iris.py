@@ -1,7 +1,7 @@
 """Finding the relative IRIs in a file that are resolved against the file's location.
 
 Such IRIs are legal (RFC 3986, 5.1.3), but they put the name of a local folder into the data. Oxigraph does not report
-whether it has used the base IRI. So the file is parsed with a probe: a base IRI in a scheme that nobody uses. Any
+whether it has used the base IRI. So the file is parsed with a probe: a base IRI in an otherwise unused scheme. Any
 parsed IRI in that scheme must have been relative. The parser itself thus decides what the file's own `@base` covers.
 
 Parsing a large file again would slow down its load, so a search of the bytes first rules out nearly all files without
