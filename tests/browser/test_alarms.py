@@ -84,6 +84,23 @@ def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
         expect(page.get_by_role("row", name="too_warm Alarm rule OK")).to_be_visible()
 
 
+@pytest.mark.quick
+def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
+    post_update(site, "INSERT DATA { <urn:attic> <urn:t> 20 . <urn:hall> <urn:t> 30 }")
+    with open_page(browser, site.http, "data?thing=urn:attic") as page:
+        notices = page.locator(".resource-alarms .notice")
+        post_update(site, "INSERT DATA { <urn:attic> <urn:t> 26.5 }")
+        expect(notices).to_contain_text("too_warm")
+        post_update(site, "COPY DEFAULT TO :backup")  # whose alarms must not appear
+        notices.get_by_role("link").click()
+        acknowledge(page, "attic")
+        expect(rows_with_button(page)).to_have_count(1)
+        page.go_back()
+        expect(notices).to_contain_text("acknowledged")
+        post_update(site, "DELETE DATA { <urn:attic> <urn:t> 26.5 }")
+        expect(page.locator(".resource-alarms")).to_be_hidden()
+
+
 def test_tab_exists_while_the_settings_have_a_rule(site, browser):
     with open_page(browser, site.http) as page:
         for rules in ({}, {"other": RULE}):
@@ -93,7 +110,7 @@ def test_tab_exists_while_the_settings_have_a_rule(site, browser):
             expect(page.get_by_role("tab", name="Alarms")).to_have_count(len(rules))
 
 
-def test_only_cleared_alarms_are_limited_and_the_query_is_incremental(site, browser):
+def test_only_cleared_alarms_are_limited_and_the_queries_are_incremental(site, browser):
     insert_alarms(site, [describe_alarm(f"Cleared {age}", age, is_open=False) for age in range(1, 701)])
     insert_alarms(site, [describe_alarm(f"Open {age}", age) for age in range(1000, 1600)])
     with open_page(browser, site.http, "alarms") as page:
@@ -104,10 +121,11 @@ def test_only_cleared_alarms_are_limited_and_the_query_is_incremental(site, brow
         page.locator(".alarms-view .grid").evaluate("grid => grid.scrollTo(0, grid.scrollHeight)")
         expect(alarm_rows(page).last).to_contain_text("Cleared 500")
         module = f"{load_page_assets().base_url_path}/alarms/alarm_query.js"
-        query = page.evaluate("async module => (await import(module)).ALARMS_QUERY", module)
-    explanation = httpx.post(f"{site.http}/explain", data={"query": query}, timeout=30).json()
-    assert not explanation["followed"].startswith("full")
-    assert explanation["warnings"] == []
+        for expression in ("ALARMS_QUERY", "buildOpenAlarmsQuery('urn:key:Open1000')"):
+            query = page.evaluate(f"async module => (await import(module)).{expression}", module)
+            explanation = httpx.post(f"{site.http}/explain", data={"query": query}, timeout=30).json()
+            assert not explanation["followed"].startswith("full")
+            assert explanation["warnings"] == []
 
 
 def test_lost_connection_does_not_look_like_an_all_clear(site, browser):
@@ -166,3 +184,6 @@ def test_view_is_accessible_and_fits_a_phone(site, browser, axe):
         page.set_viewport_size({"width": 375, "height": 720})
         expect(page.get_by_role("button", name="Acknowledge").first).to_be_in_viewport(ratio=1)
         expect(alarm_rows(page).nth(3)).to_be_in_viewport()
+        page.get_by_role("link", name="Server room").first.click()
+        expect(page.locator(".resource-alarms")).to_be_in_viewport(ratio=1)
+        audit_on_desktop_and_phone(page, axe, "resource-alarms")

@@ -1,4 +1,4 @@
-// The query for the alarms in all graphs that the client may read. The broker evaluates it incrementally.
+// The queries for the alarms in all graphs that the client may read. The broker evaluates them incrementally.
 
 export const MAX_CLEARED_ALARMS = 500;
 
@@ -25,5 +25,11 @@ SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?clearedAt ?seenAt ?seenB
     BIND("Cleared" AS ?state)
   }
 } ORDER BY DESC(?state) DESC(?clearedAt) DESC(?since) ?alarm`;
+
+/** Build the query for the open alarms about one resource, newest first. `iri` must be a valid IRI. */
+export const buildOpenAlarmsQuery = iri => `PREFIX tw: <urn:triplewire:>
+SELECT ?alarm ?rule ?since ?seenAt {
+  ${inOwnGraph(`<${iri}> tw:openAlarm ?alarm . ${DETAILS}`)}
+} ORDER BY DESC(?since) ?alarm`;
 
 export const isOpen = row => row.state.value === "Open";

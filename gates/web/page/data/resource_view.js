@@ -4,6 +4,7 @@
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
 // resource again when its links change, for example because the first observation has arrived.
 
+import { ResourceAlarms } from "../alarms/resource_alarms.js";
 import { ConnectionError } from "../api/connection_error.js";
 import { requestLabel } from "../rdf/labels.js";
 import { isValidIri } from "../rdf/prefixes.js";
@@ -100,6 +101,7 @@ export class ResourceView {
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();
+    this.alarms = new ResourceAlarms();
     this.validation = new ResourceValidation(this.properties, this.references);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
@@ -115,6 +117,7 @@ export class ResourceView {
     }
     this.element.append(
       this.problem,
+      this.alarms.element,
       this.validation.element,
       el(
         "div",
@@ -130,6 +133,7 @@ export class ResourceView {
       this.references.element,
       this.diagram.element,
     );
+    this.alarms.subscribe(iri);
     this.validation.subscribe(iri);
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
@@ -270,6 +274,7 @@ export class ResourceView {
 
   destroy() {
     this.controller.abort();
+    this.alarms.destroy();
     this.validation.destroy();
     clearTimeout(this.pauseTimer);
     for (const part of [
