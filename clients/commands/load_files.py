@@ -33,6 +33,10 @@ _CONTEXT_REMEDY = "download it, and give `triplewire load` the option --context 
 _MAX_SHOWN_STATEMENT_CHARS = 500
 
 
+class UnknownFormat(click.UsageError):
+    """A file whose extension and content do not reveal an RDF format."""
+
+
 class FilePreparer:
     """A converter of paths to files that Oxigraph can parse. They can be read until it is closed.
 
@@ -67,7 +71,8 @@ class FilePreparer:
         """Return the documents in some files, pipes or archives, with their formats. Warn of each empty graph.
 
         Raises:
-            click.UsageError: A file has data that is not RDF, or its format cannot be detected.
+            UnknownFormat: A file's format cannot be detected.
+            click.UsageError: A file has data that is not RDF.
             click.ClickException: A file cannot be read.
         """
         prepared = []
@@ -90,7 +95,7 @@ class FilePreparer:
         self._refuse_table(file.name)
         format_ = self._format or detect_format(file)
         if format_ is None:
-            raise click.UsageError(
+            raise UnknownFormat(
                 f"{file.name}: cannot detect the format from the extension or the content: give --format; "
                 f"extensions are {SUPPORTED_EXTENSIONS}. For data that is not RDF, use `triplewire import`"
             )

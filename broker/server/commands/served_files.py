@@ -24,7 +24,7 @@ from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.commands.dump_files import may_be_dump
 from triplewire.clients.commands.history.terminal import print_warning
 from triplewire.clients.commands.literal_warnings import find_literal_warnings
-from triplewire.clients.commands.load_files import READ_ERRORS, FilePreparer, suggest_skipping
+from triplewire.clients.commands.load_files import READ_ERRORS, FilePreparer, UnknownFormat, suggest_skipping
 
 
 class ServedFiles:
@@ -46,10 +46,8 @@ class ServedFiles:
         with closing(FilePreparer()) as preparer:
             try:
                 formats = preparer.prepare(paths)
-            except click.UsageError as error:
-                if "--format" in error.message:
-                    raise click.UsageError(f"{error.message}. Only `triplewire load` has --format") from error
-                raise
+            except UnknownFormat as error:
+                raise click.UsageError(f"{error.message}. Only `triplewire load` has --format") from error
             for file, format_ in formats.items():
                 self._load(file, format_)
                 self._add_prefixes(file, format_, config.sparql.prefixes)
