@@ -72,6 +72,9 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for name, problem in health.get("problems", {}).items():
         since = datetime.fromisoformat(problem["since"]).astimezone()
         yield "problem", f"{name}, since {since:%Y-%m-%d %H:%M %Z}: {problem['reason']}"
+    for section in health.get("inputs", {}).get("of", {}).values():
+        if warning := section.get("warning"):
+            yield "warning", warning
     if "uptime_s" in health:
         yield "running", f"for {format_duration(health['uptime_s'])}"
     if "dataset" in health:

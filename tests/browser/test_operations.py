@@ -22,6 +22,8 @@ from support.waiting import wait_until
 from support.webhooks import WebhookServer
 from websockets.sync.client import connect
 
+from triplewire.clients import cli
+
 pytestmark = pytest.mark.slow
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 
@@ -127,6 +129,26 @@ def test_input_that_is_behind_shows_its_queue_and_its_lag(page, broker):
     expect(page.locator("#integrations tr").first.locator("td")).to_have_text(
         ["sensors", "Input", "Behind", "7", "2,500+", "94.2 s", "0 s", "0", "3", "\N{EN DASH}", "94 s behind"]
     )
+
+
+def test_input_whose_times_have_no_zone_shows_a_warning(tmp_path, browser):
+    section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
+    site = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
+    try:
+        httpx.post(f"{site.http}/inputs/posts", json={"time": "2026-05-04T12:00:00"}).raise_for_status()
+        with open_page(browser, site.http, "operations") as page:
+            expect(page.get_by_role("row", name="posts Input Warning")).to_contain_text("inputs.posts.zone")
+    finally:
+        site.running.stop()
+
+
+def test_example_settings_are_valid(page, tmp_path):
+    open_panel(page, "Overview")
+    click_button(page, "Show an example")
+    settings = tmp_path / "broker.toml"
+    settings.write_text(page.get_by_role("dialog").locator("pre").inner_text())
+    page.keyboard.press("Escape")
+    assert cli.run(["check", str(settings)]) == 0
 
 
 def test_subscriptions_are_listed_with_their_evaluation(page, broker):

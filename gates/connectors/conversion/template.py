@@ -79,6 +79,11 @@ class MessageToUpdateConverter:
         self.has_variable_graph = _has_variable_graph(sparql)
         check_readings(path, config, sparql, self._value_reader.time_names, broker_config or Config())
 
+    @property
+    def warning(self) -> str:
+        """The advice about a setting that the messages so far seem to need, or an empty string."""
+        return self._value_reader.warning
+
     def convert(self, message: InputMessage, element_ids: Container[str] | None = None) -> ConvertedMessage:
         """Build an update for each element of a message, or leave the element out if a value is missing or invalid.
 

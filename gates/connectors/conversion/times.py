@@ -37,7 +37,11 @@ class RepeatedLocalTime(str):
 
 
 class MessageTimestampParser:
-    """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values."""
+    """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values.
+
+    Attributes:
+        warning: The advice to set `zone` if a time has needed that setting, and otherwise an empty string.
+    """
 
     def __init__(self, config_section_name: str, config: InputConfig) -> None:
         """Read the accepted time formats and the default time zone.
@@ -50,7 +54,7 @@ class MessageTimestampParser:
         self._config_section_name = config_section_name
         self._unix_time_units = [name for name in config.times if name in _UNITS_PER_SECOND]
         self._patterns = _compile_patterns(f"{config_section_name}.times", config.times)
-        self._has_warned_of_missing_zone = False
+        self.warning = ""
         try:
             self._default_time_zone = parse_zone(config.zone) if config.zone else None
         except ValueError as error:
@@ -123,12 +127,13 @@ class MessageTimestampParser:
         """Return the earliest and the latest moment that a local time can mean."""
         zone = self._default_time_zone
         if zone is None:
-            if not self._has_warned_of_missing_zone:
-                self._has_warned_of_missing_zone = True
-                log.warning(
-                    "times without a zone cannot be compared reliably with NOW(): set %s.zone",
-                    self._config_section_name,
+            if not self.warning:
+                self.warning = (
+                    f"times such as {local.isoformat()} have no zone, so histories read them as UTC, and they cannot "
+                    f'be compared reliably with NOW(): set {self._config_section_name}.zone, for example to "UTC" or '
+                    '"Europe/Berlin"'
                 )
+                log.warning("%s", self.warning)
             return local, local
         try:
             first, second = (local.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1))

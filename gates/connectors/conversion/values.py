@@ -63,6 +63,11 @@ class ValueReader:
                 f"and {config.id or f'{path}.types'} has none"
             )
 
+    @property
+    def warning(self) -> str:
+        """The advice about values that were accepted but may be misread, or an empty string."""
+        return self._timestamp_parser.warning
+
     def read(self, context: MessagePathContext) -> dict[str, object]:
         """Return the value of each variable, or None for a variable that has no value in the message.
 

@@ -6,7 +6,9 @@ import json
 import re
 import shlex
 
+import httpx
 import pytest
+from support.reloading import ReloadableBroker
 from support.running import RunningBroker
 from support.value_histories import VALUES
 
@@ -43,6 +45,24 @@ def test_counters_agree_with_their_numbers(fake, capsys):
     fake.replies.append((200, {}, json.dumps({"status": "ok", "triggers": triggers}).encode()))
     cli.run(["status", "--url", fake.http])
     assert re.findall(r"\d \w+", capsys.readouterr().out) == ["1 run", "2 failures"]
+
+
+def test_times_without_a_zone_are_a_warning_until_the_zone_is_set(tmp_path, capsys):
+    section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
+    broker = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
+
+    def read_status_after(time):
+        httpx.post(f"{broker.http}/inputs/posts", json={"time": time}).raise_for_status()
+        assert cli.run(["status", "--url", broker.http]) == 0
+        return capsys.readouterr().out
+
+    try:
+        assert "warning" not in read_status_after("2026-05-04T12:00:00+02:00")
+        assert "inputs.posts.zone" in read_status_after("2026-05-04T13:00:00")
+        broker.reload(inputs={"posts": section | {"zone": "Europe/Oslo"}})
+        assert "warning" not in read_status_after("2026-05-04T14:00:00")
+    finally:
+        broker.running.stop()
 
 
 def test_file_of_a_killed_broker_does_not_lead_to_the_next_user_of_its_port(fake, tmp_path):

@@ -45,31 +45,36 @@ const COLUMNS = [
   ["Failed", row => row.failed, "number"],
   ["To retry", row => formatCount(row.kept ?? null), "number"],
   ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "wrapped"],
-  ["Last problem", row => row.trouble || row.lastFailure || "–", "prose"],
+  ["Last problem", row => row.trouble || row.warning || row.lastFailure || "–", "prose"],
 ];
-const EXAMPLE_SETTINGS = `# Apply an update for each MQTT message.
+const EXAMPLE_SETTINGS = `[sparql.prefixes]
+ex = "http://example.org/"
+sensor = "http://example.org/sensor/"
+tw = "urn:triplewire:"
+
+# Store a message such as {"value": 21.5} from the MQTT topic sensors/ID.
 [inputs.sensors]
 url = "mqtt://localhost:1883/sensors/+"
 update = """
-DELETE { ?sensor <urn:t> ?old ; <urn:at> ?then }
-INSERT { ?sensor <urn:t> ?t ; <urn:at> ?at }
-WHERE { OPTIONAL { ?sensor <urn:t> ?old ; <urn:at> ?then } }"""
-newest_by = "at"
-bindings = {at = "$time"}
-types = {sensor = "iri", t = "xsd:decimal"}
-
-# Post the changes of a query's results to a webhook.
-[outputs.hot]
-url = "http://localhost:5000/hot"
-query = "SELECT * { ?sensor <urn:t> ?t FILTER(?t > 30) }"
+DELETE { ?sensor ex:value ?old ; ex:time ?then }
+INSERT { ?sensor ex:value ?value ; ex:time ?time }
+WHERE { OPTIONAL { ?sensor ex:value ?old } OPTIONAL { ?sensor ex:time ?then } }"""
+bindings = {sensor = "$topic.2", value = "value", time = "$time"}
+types = {sensor = "sensor:{}", value = "xsd:decimal"}
+newest_by = "time"
 
 # Raise an alarm for a sensor that stays too warm for ten minutes.
 [alarms.too_warm]
-query = "SELECT * { ?sensor <urn:t> ?t ; <urn:at> ?at }"
+query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time }"
 key = "sensor"
-when = "?t > 30"
-for = "PT10M"
-time = "at"`;
+when = "?value > 30"
+for = "10m"
+time = "time"
+
+# Call a webhook when an alarm is raised or cleared.
+[outputs.pager]
+url = "http://localhost:5000/alarms"
+query = "SELECT * { ?sensor tw:openAlarm ?alarm }"`;
 
 export function createIntegrationTable() {
   const title = "Inputs, outputs and automation";
@@ -121,7 +126,7 @@ function renderName({ name, type }) {
 
 /** Render the state of an entry of /health. */
 export function renderState(row) {
-  if (!row.trouble) return badge("OK", "success");
+  if (!row.trouble) return row.warning ? badge("Warning", "warning") : badge("OK", "success");
   if (row.behind) return badge("Behind", "warning");
   return badge(row.stopped ? "Stopped" : "Failing", "error");
 }
