@@ -203,8 +203,14 @@ class Editing:
         insert_rows(self.database, "REPLACE INTO merged_points (series, time, type, number)", rows)
         rows_with_text = [(series, *point) for point in changed_points if point[3] is not None]
         insert_rows(self.database, "REPLACE INTO merged_points", rows_with_text)
-        old_times = {point[0] for point in old_points}
-        return len(replaced_rows), [point for point in points if point[0] not in old_times] if old_times else points
+        if not old_points:
+            return 0, points
+        # The type is left out, because an input's decimal and an import's double can be the same reading.
+        old_values = {time_us: (value, text) for time_us, _, value, text in old_points}
+        replaced_count = sum(
+            old_values[time_us] != (value, text) for time_us, _, value, text in changed_points if time_us in old_values
+        )
+        return replaced_count, [point for point in points if point[0] not in old_values]
 
     def _undo(self, edit_id: str, time_ms: int, *, removes_added: bool) -> dict[str, int]:
         """Undo an edit. The records of version 0.4.0 lack `removes_added`, and keep the points of a backfill."""

@@ -197,6 +197,21 @@ def test_rename_drops_a_removal_while_the_new_key_has_a_value(broker):
     assert [point[2] for point in read_points(broker, key=f"{EX}latter")] == ["1", "", "2", "3"]
 
 
+def test_same_number_with_another_datatype_does_not_count_as_replaced(broker):
+    def store(*values):
+        return backfill(broker, "values", [("retyped", f"{2000 + n}-01-01", value) for n, value in enumerate(values)])
+
+    def read_terms():
+        return get_history(broker, "values", key=f"{EX}retyped", format="tsv").text
+
+    store("21.1", "7", "3.5", "4")
+    before = read_terms()
+    result = store("21.1e0", "7e0", "3.6e0", '"4"', "5")
+    assert (result["stored"], result["replaced"]) == (5, 2)
+    edit(broker, "undo", "values", edit=result["edit"])
+    assert read_terms() == before
+
+
 def test_csv_round_trip_changes_nothing_and_new_rows_join_the_stored_keys(broker):
     def read_terms():
         return get_history(broker, "codes", format="tsv").text
