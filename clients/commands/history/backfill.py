@@ -85,7 +85,8 @@ class HistoryDestination:
                 with progress_bar("storing", files.total_lines, "points") as on_progress:
                     uploader.upload_parts(files, progress_file, on_progress)
             finally:  # A user who interrupts a wrong import needs to know what it has replaced.
-                print(*self._summarize(uploader, time.monotonic() - started_at), sep="\n", file=sys.stderr)
+                summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
+                print(*summary, sep="\n", file=sys.stderr)
 
     def _warn_of_disjoint_keys(self, client: SparqlClient, files: NQuadsPartFiles) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.
@@ -97,7 +98,7 @@ class HistoryDestination:
                     "If they should be the same, run `triplewire import undo`, and correct the mapping"
                 )
 
-    def _summarize(self, uploader: PointUploader, duration_s: float) -> list[str]:
+    def _summarize(self, uploader: PointUploader, duration_s: float, undo_command: str | None) -> list[str]:
         result = uploader.result
         resumed = f"; {uploader.previous_line_count:,} were sent before" if uploader.previous_line_count else ""
         lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s{resumed}"]
@@ -105,8 +106,6 @@ class HistoryDestination:
             options = " ".join(f"--undo {edit}" for edit in reversed(result.edits))
             if len(result.edits) > _MAX_PRINTED_EDITS:
                 options = "--edits"
-            lines.append(
-                f"{result.replaced:,} of them replaced other values; "
-                f"to undo the import: triplewire points {self.name} {options}"
-            )
+            command = undo_command or f"triplewire points {self.name} {options}"
+            lines.append(f"{result.replaced:,} of them replaced other values; to undo the import: {command}")
         return lines + [f"warning: {omission}" for omission in result.describe_omissions()]

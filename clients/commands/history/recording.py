@@ -37,6 +37,11 @@ class ImportRecorder:
         self._destination = destination
         self._record: ImportRecord | None = None
 
+    @property
+    def undo_command(self) -> str | None:
+        """The command that undoes this import, or None if the import is not recorded."""
+        return None if self._record is None else self._format_undo_command(self._record)
+
     def start_load(self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup) -> None:
         """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`."""
         with _report_failure():
@@ -104,12 +109,15 @@ class ImportRecorder:
                 print_warning("there are more such imports, which `triplewire import undo` lists")
                 return
             warned_keys.add(earlier.content_key)
-            option = "--url" if "://" in self._destination else "--data"
             print_warning(
                 f"{file.name} was imported on {format_start(earlier)} with another mapping "
                 f"({earlier.origin.mapping_name}). Those readings stay beside the new ones. If they are wrong, run: "
-                f"triplewire import undo {earlier.id} {option} {shlex.quote(self._destination)}"
+                f"{self._format_undo_command(earlier)}"
             )
+
+    def _format_undo_command(self, record: ImportRecord) -> str:
+        option = "--url" if "://" in self._destination else "--data"
+        return f"triplewire import undo {record.id} {option} {shlex.quote(self._destination)}"
 
 
 def format_start(record: ImportRecord) -> str:

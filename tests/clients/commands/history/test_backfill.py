@@ -1,6 +1,7 @@
 """Tests of `triplewire import --history`, against the import of quads and against pandas."""
 
 import json
+import shlex
 from pathlib import Path
 from random import Random
 
@@ -35,7 +36,7 @@ observation = [
   { property = "note", value = "note", datatype = "string" },
 ]
 """
-HISTORY_NAMES = ("quads", "direct", "resumed", "keys")
+HISTORY_NAMES = ("quads", "direct", "resumed", "keys", "replaced")
 TSV = "text/tab-separated-values"
 
 
@@ -183,6 +184,19 @@ def test_import_that_shares_no_key_with_its_history_warns(url, run, tmp_path, ca
 @pytest.mark.parametrize("option", ["--data=data", "--graph=urn:g", "--chunk-max=500"])
 def test_options_for_quads_are_refused(run, option):
     assert run("--history", "direct", option) == 2
+
+
+def test_import_that_replaces_values_prints_the_command_that_undoes_it(url, run, tmp_path, capsys, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    for value in (21.5, 99.9):
+        (tmp_path / "data.csv").write_text(f"station,time,t,h,n,note\nx,2001-01-01,{value},,,\n")
+        assert run("--history", "replaced", "--no-spark") == 0
+
+    arguments = shlex.split(capsys.readouterr().err.rpartition(": triplewire ")[2])
+    assert arguments[:2] == ["import", "undo"]
+    assert cli.run(arguments) == 0
+    with SparqlClient(url) as client:
+        assert [point.value for point in client.points("replaced")] == [21.5]
 
 
 def test_rml_is_refused(url):
