@@ -60,7 +60,8 @@ _NO_TIME_FAILURE: Final = (
 _MAX_SERIES_WITH_UNITS: Final = 100
 _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
-_GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ', re.MULTILINE)
+_GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
+_TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
 _GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
 
@@ -265,12 +266,22 @@ def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
     """Return a note for the load report if a mapping still has lines that its draft marked as guesses."""
     if mapping_file.suffix.lower() != ".toml":
         return ()
-    keys = dict.fromkeys(_GUESSED_KEY_REGEX.findall(mapping_file.read_text("utf-8", "replace")))
+    keys = dict.fromkeys(_find_guessed_keys(mapping_file.read_text("utf-8", "replace")))
     if not keys:
         return ()
     return (
         f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`, and remove the mark",
     )
+
+
+def _find_guessed_keys(mapping_text: str) -> Iterator[str]:
+    """Yield each key that is marked as a guess, with the name of its table, as in `time.column`."""
+    prefix = ""
+    for line in mapping_text.splitlines():
+        if header := _TABLE_HEADER_REGEX.match(line):
+            prefix = f"{header[1]}."
+        elif guess := _GUESSED_KEY_REGEX.match(line):
+            yield prefix + guess[1]
 
 
 def has_guessed_zone(mapping_text: str) -> bool:

@@ -234,6 +234,6 @@ def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):
     assert "above the table" in draft
     mapping.write_text(draft)
     (note,) = describe_unchecked_guesses(mapping)
-    assert "sensor, zone" in note
+    assert "sensor, time.zone" in note
     mapping.write_text(re.sub("# guess:.*", "", draft))
     assert describe_unchecked_guesses(mapping) == ()
