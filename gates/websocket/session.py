@@ -25,7 +25,14 @@ from typing import NamedTuple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, Overloaded, RequestError, ShuttingDown, SubscribeCancelled
+from triplewire.broker.errors import (
+    BrokerError,
+    HistoryNotLive,
+    Overloaded,
+    RequestError,
+    ShuttingDown,
+    SubscribeCancelled,
+)
 from triplewire.broker.model import Failure, Query, SubscribeRequest, SubscriberId, UnsubscribeRequest
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority, authenticate
@@ -308,7 +315,9 @@ class WebSocketSession:
             self._quota_usage.release_subscription(access.client_id)
 
     def _send_refusal(self, error: BrokerError, alias: str | None) -> None:
-        if isinstance(error, SubscribeCancelled):  # not a failure for the log and the metrics
+        # These are not failures for the log and the metrics. A dashboard tries to subscribe to each of its queries, and
+        # repeats those that read a history.
+        if isinstance(error, SubscribeCancelled | HistoryNotLive):
             self.send_queue.put(Failure(error.code, error.status, error.description, alias))
             return
         # SEPA's engine sends 500 here for too_many_requests. Its Java client retries 404 and 408 as timeouts.

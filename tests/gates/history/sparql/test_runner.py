@@ -206,6 +206,19 @@ def test_subscriptions_and_updates_are_refused(broker):
         assert "summaries" in error["error_description"]
 
 
+def test_refused_subscription_is_not_counted_as_a_failed_request(broker):
+    def read_error_counts():
+        lines = HTTP.get(f"{broker.http}/metrics").text.splitlines()
+        return [line for line in lines if '"websocket"' in line and '"400"' in line]
+
+    with Subscriber(broker.ws) as subscriber:
+        subscriber.exchange({"subscribe": {"sparql": "SELECT"}})
+        before = read_error_counts()
+        assert before
+        subscriber.exchange({"subscribe": {"sparql": f"SELECT * {{ {CLAUSE} }}"}})
+        assert read_error_counts() == before
+
+
 @pytest.mark.parametrize("section", ["triggers", "updates"])
 def test_update_in_the_settings_is_refused(section, tmp_path, capsys):
     text = f"PREFIX h: <urn:triplewire:history:> INSERT {{ ?s a ?v }} WHERE {{ {CLAUSE} }}"
