@@ -67,7 +67,7 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
 
 def _check_pages(browser, url):
     with open_page(browser, url, "dashboards?stored=town") as page:
-        expect(page.locator(".tile[data-state=live]")).to_have_count(4)
+        expect(page.locator(".tile[data-state=live]")).to_have_count(5)
         expect(table_rows(page, "Highest readings").first).to_contain_text("Harbor")
         expect(tile(page, "Sensors that have had an alarm").locator(".chart-plot")).to_be_visible()
         save_screenshots(page, "town")

@@ -5,8 +5,8 @@ The first case that fits a fall of the meter applies:
 - Falls by over 10% from a value that lasted at most two hours, but not below the positive value before that: a spike,
   which is ignored.
 - Falls, and within two hours falls again by over 10%: one fall. The reading halfway down is ignored.
-- Falls, and *returns* with a *jump* or after it *wavers*. A *total* need only return *promptly*.: a dropout. The
-  readings in between are ignored.
+- Falls, and *returns* with a *jump* or after it *wavers*: a dropout. The readings in between are ignored. A *total*
+  need only return *promptly*.
 - Falls by at most 10%, or below zero: a correction, which counts as negative.
 - Falls to more than 50 *usual rises*: a reset, because a used meter was installed. The step counts as nothing.
 - Falls otherwise: a reset. The step counts as a rise from zero.
