@@ -34,7 +34,7 @@ _MAX_SHOWN_STATEMENT_CHARS = 500
 
 
 class UnknownFormat(click.UsageError):
-    """A file whose extension and content do not reveal an RDF format."""
+    """The error for a file whose RDF format cannot be detected from its extension or its content."""
 
 
 class FilePreparer:

@@ -315,8 +315,8 @@ class WebSocketSession:
             self._quota_usage.release_subscription(access.client_id)
 
     def _send_refusal(self, error: BrokerError, alias: str | None) -> None:
-        # These are not failures for the log and the metrics. A dashboard tries to subscribe to each of its queries, and
-        # repeats those that read a history.
+        # These errors are not logged or counted as failures. HistoryNotLive is expected, because a dashboard tries to
+        # subscribe to each of its queries, and falls back to polling for those that read a history.
         if isinstance(error, SubscribeCancelled | HistoryNotLive):
             self.send_queue.put(Failure(error.code, error.status, error.description, alias))
             return

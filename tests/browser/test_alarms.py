@@ -91,7 +91,7 @@ def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
         notices = page.locator(".resource-alarms .notice")
         post_update(site, "INSERT DATA { <urn:attic> <urn:t> 26.5 }")
         expect(notices).to_contain_text("too_warm")
-        post_update(site, "COPY DEFAULT TO :backup")  # whose alarms must not appear
+        post_update(site, "COPY DEFAULT TO :backup")  # The copied alarms must not appear.
         notices.get_by_role("link").click()
         acknowledge(page, "attic")
         expect(rows_with_button(page)).to_have_count(1)

@@ -205,7 +205,8 @@ class Editing:
         insert_rows(self.database, "REPLACE INTO merged_points", rows_with_text)
         if not old_points:
             return 0, points
-        # The type is left out, because an input's decimal and an import's double can be the same reading.
+        # The comparison ignores the datatype, because the same reading can be a decimal from an input and a double from
+        # an import.
         old_values = {time_us: (value, text) for time_us, _, value, text in old_points}
         replaced_count = sum(
             old_values[time_us] != (value, text) for time_us, _, value, text in changed_points if time_us in old_values

@@ -81,7 +81,7 @@ class MessageToUpdateConverter:
 
     @property
     def warning(self) -> str:
-        """The advice about a setting that the messages so far seem to need, or an empty string."""
+        """A warning if the messages converted so far suggest that a setting is missing, or else an empty string."""
         return self._value_reader.warning
 
     def convert(self, message: InputMessage, element_ids: Container[str] | None = None) -> ConvertedMessage:

@@ -40,7 +40,8 @@ class MessageTimestampParser:
     """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values.
 
     Attributes:
-        warning: The advice to set `zone` if a time has needed that setting, and otherwise an empty string.
+        warning: A warning that tells the user to set `zone`. It is an empty string until the parser reads a time
+            without an offset while `zone` is not set.
     """
 
     def __init__(self, config_section_name: str, config: InputConfig) -> None:
@@ -129,8 +130,8 @@ class MessageTimestampParser:
         if zone is None:
             if not self.warning:
                 self.warning = (
-                    f"times such as {local.isoformat()} have no zone, so histories read them as UTC, and they cannot "
-                    f'be compared reliably with NOW(): set {self._config_section_name}.zone, for example to "UTC" or '
+                    f"times such as {local.isoformat()} have no zone, so they cannot be compared reliably with NOW(), "
+                    f'and histories read them as UTC: set {self._config_section_name}.zone, for example to "UTC" or '
                     '"Europe/Berlin"'
                 )
                 log.warning("%s", self.warning)

@@ -65,7 +65,7 @@ class ValueReader:
 
     @property
     def warning(self) -> str:
-        """The advice about values that were accepted but may be misread, or an empty string."""
+        """A warning about values that were accepted but may be misinterpreted, or an empty string."""
         return self._timestamp_parser.warning
 
     def read(self, context: MessagePathContext) -> dict[str, object]:

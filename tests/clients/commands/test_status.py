@@ -47,7 +47,7 @@ def test_counters_agree_with_their_numbers(fake, capsys):
     assert re.findall(r"\d \w+", capsys.readouterr().out) == ["1 run", "2 failures"]
 
 
-def test_times_without_a_zone_are_a_warning_until_the_zone_is_set(tmp_path, capsys):
+def test_times_without_a_zone_cause_a_warning_until_the_zone_is_set(tmp_path, capsys):
     section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
     broker = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
 

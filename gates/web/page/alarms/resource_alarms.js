@@ -23,7 +23,7 @@ export class ResourceAlarms {
 
   render() {
     const notices = this.results.rows().map(renderAlarm);
-    // A failed subscription must not look like an all-clear.
+    // Without this notice, a failed subscription would look as if the resource had no open alarms.
     if (this.results.error)
       notices.push(el("p", { class: "notice warning" }, `The alarms cannot be shown: ${this.results.error}`));
     this.element.replaceChildren(...notices);

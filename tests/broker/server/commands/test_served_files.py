@@ -105,7 +105,7 @@ def test_invalid_file_stops_the_start_with_its_name_and_line(started, tmp_path, 
     assert "bad.ttl: line 3" in capsys.readouterr().err
 
 
-def test_unknown_format_names_the_command_that_can_choose_one(started, tmp_path, capsys):
+def test_error_for_an_unknown_format_suggests_the_load_command(started, tmp_path, capsys):
     (tmp_path / "rooms.bin").write_text("no triples")
 
     assert cli.run(["serve", "rooms.bin"]) == 2
