@@ -123,6 +123,14 @@ def format_value(code: int, number: float | None, text: str | None) -> str:
     return f'"{_format_number(number)}"^^<{_NUMBER_DATATYPES[code]}>'
 
 
+def is_same_number(value: Value, other: Value) -> bool:
+    """Return whether two values are numbers that differ at most in their datatypes, such as decimal and double."""
+    if value[1] is None or value[1] != other[1]:
+        return False
+    # Two long integers or decimals can round to the same float, so their digits are compared too.
+    return format_value(*value).partition("^^")[0] == format_value(*other).partition("^^")[0]
+
+
 def format_double(number: float) -> str:
     """Return an aggregate as a cell of TSV results."""
     return f'"{_format_number(number).replace("inf", "INF")}"^^<{XSD}double>'

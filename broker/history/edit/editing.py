@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from triplewire.broker.errors import MalformedRequest, NotFound
-from triplewire.broker.history.points import MAX_TIME_US, NO_VALUE_TYPE, Period
+from triplewire.broker.history.points import MAX_TIME_US, NO_VALUE_TYPE, Period, is_same_number
 from triplewire.broker.history.storage.point_reader import Point
 from triplewire.broker.history.storage.point_store import PointStore, insert_rows
 from triplewire.broker.history.storage.series import SeriesTable
@@ -205,12 +205,9 @@ class Editing:
         insert_rows(self.database, "REPLACE INTO merged_points", rows_with_text)
         if not old_points:
             return 0, points
-        # The comparison ignores the datatype, because the same reading can be a decimal from an input and a double from
-        # an import.
-        old_values = {time_us: (value, text) for time_us, _, value, text in old_points}
-        replaced_count = sum(
-            old_values[time_us] != (value, text) for time_us, _, value, text in changed_points if time_us in old_values
-        )
+        old_values = {point[0]: point[1:] for point in old_points}
+        overwriting_points = (point for point in changed_points if point[0] in old_values)
+        replaced_count = sum(not is_same_number(old_values[point[0]], point[1:]) for point in overwriting_points)
         return replaced_count, [point for point in points if point[0] not in old_values]
 
     def _undo(self, edit_id: str, time_ms: int, *, removes_added: bool) -> dict[str, int]:

@@ -204,10 +204,10 @@ def test_same_number_with_another_datatype_does_not_count_as_replaced(broker):
     def read_terms():
         return get_history(broker, "values", key=f"{EX}retyped", format="tsv").text
 
-    store("21.1", "7", "3.5", "4")
+    store("21.1", "7", "0.00005", "3.5", 2**60, "4")
     before = read_terms()
-    result = store("21.1e0", "7e0", "3.6e0", '"4"', "5")
-    assert (result["stored"], result["replaced"]) == (5, 2)
+    result = store("21.1e0", "7e0", "5e-5", "3.6e0", 2**60 + 1, '"4"', "5")
+    assert (result["stored"], result["replaced"]) == (7, 3)
     edit(broker, "undo", "values", edit=result["edit"])
     assert read_terms() == before
 
