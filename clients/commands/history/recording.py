@@ -36,11 +36,14 @@ class ImportRecorder:
         self._origin = origin
         self._destination = destination
         self._record: ImportRecord | None = None
+        self._unrecorded_edits: set[str] = set()
 
     @property
     def undo_command(self) -> str | None:
-        """The command that undoes this import, or None if the import is not recorded."""
-        return None if self._record is None else self._format_undo_command(self._record)
+        """The command that undoes this import, or None if the import is not completely recorded."""
+        if self._record is None or self._unrecorded_edits:
+            return None
+        return self._format_undo_command(self._record)
 
     def start_load(self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup) -> None:
         """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`."""
@@ -73,8 +76,10 @@ class ImportRecorder:
     def add_edits(self, edits: Iterable[str]) -> None:
         """Record the IDs of backfills that the broker has acknowledged."""
         if self._record is not None:
+            self._unrecorded_edits.update(edits)
             with _report_failure():
-                self._record.add_edits(edits)
+                self._record.add_edits(self._unrecorded_edits)
+                self._unrecorded_edits.clear()
 
     def __enter__(self) -> Self:
         return self

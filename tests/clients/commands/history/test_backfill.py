@@ -4,6 +4,7 @@ import json
 import shlex
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pandas as pd
 import pytest
@@ -11,6 +12,7 @@ from support.running import RunningBroker
 from support.spark import shared_session
 
 from triplewire.clients import ConnectionLost, HistoryEditor, SparqlClient, cli
+from triplewire.clients.historic.loading.import_log import ImportRecord
 from triplewire.clients.notebook import points
 
 pytestmark = pytest.mark.timeout(600)
@@ -186,15 +188,18 @@ def test_options_for_quads_are_refused(run, option):
     assert run("--history", "direct", option) == 2
 
 
-def test_import_that_replaces_values_prints_the_command_that_undoes_it(url, run, tmp_path, capsys, monkeypatch):
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_import_that_replaces_values_prints_how_to_undo_it(url, run, tmp_path, capsys, *, monkeypatch, is_recorded):
+    if not is_recorded:
+        monkeypatch.setattr(ImportRecord, "add_edits", Mock(side_effect=OSError("the disk is full")))
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     for value in (21.5, 99.9):
         (tmp_path / "data.csv").write_text(f"station,time,t,h,n,note\nx,2001-01-01,{value},,,\n")
         assert run("--history", "replaced", "--no-spark") == 0
 
     arguments = shlex.split(capsys.readouterr().err.rpartition(": triplewire ")[2])
-    assert arguments[:2] == ["import", "undo"]
-    assert cli.run(arguments) == 0
+    assert arguments[0] == ("import" if is_recorded else "points")
+    assert cli.run(arguments if is_recorded else [*arguments, "--url", url]) == 0
     with SparqlClient(url) as client:
         assert [point.value for point in client.points("replaced")] == [21.5]
 
