@@ -45,7 +45,7 @@ const COLUMNS = [
   ["Failed", row => row.failed, "number"],
   ["To retry", row => formatCount(row.kept ?? null), "number"],
   ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "wrapped"],
-  ["Last problem", row => row.trouble || row.warning || row.lastFailure || "–", "prose"],
+  ["Last problem", row => [row.trouble || row.lastFailure, row.warning].filter(Boolean).join("; ") || "–", "prose"],
 ];
 const EXAMPLE_SETTINGS = `[sparql.prefixes]
 ex = "http://example.org/"
