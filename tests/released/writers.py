@@ -257,12 +257,14 @@ def write_alarmed():
         client = Client(broker.http)
         for sensor in ("Küche", "oven"):
             post_reading(client, sensor, 35, "2025-05-04T12:00:00Z")
+            post_reading(client, sensor, 36, "2025-05-04T12:15:00Z")  # after the rule's delay
         wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
         post_reading(client, "oven", 20, "2025-05-04T13:00:00Z")
         wait_until(lambda: len(client.select(OPEN_ALARMS)) == 1)
         (row,) = client.select(OPEN_ALARMS)
         client.post("/updates/acknowledge_alarm", json={"alarm": row["alarm"]["value"]})
-        wait_until(lambda: len(client.select("SELECT * { GRAPH ?summary { ?sensor ex:peak ?peak } }")) == 2)
+        final_peaks = "SELECT * { GRAPH ?summary { ?sensor ex:peak ?peak } FILTER(?peak = 36) }"
+        wait_until(lambda: len(client.select(final_peaks)) == 2)
 
 
 def post_reading(client, sensor, value, time):
