@@ -196,6 +196,10 @@ def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(
     plant.expect_recovery()
     while plant.read_health()["journal"]["size"] < 6_000_000:
         assert plant.grow_journal(), plant.read_health()
+    # A history saves its position at a stop and every few seconds, and the journal keeps all records after that.
+    # Unlike a real journal, this one may have been written entirely within those seconds.
+    plant.broker.stop()
+    plant.start()
     assert plant.send()
     plant.fill_disk()
     wait_until(lambda: not plant.grow_journal())
