@@ -129,6 +129,7 @@ def test_input_that_is_behind_shows_its_queue_and_its_lag(page, broker):
     expect(page.locator("#integrations tr").first.locator("td")).to_have_text(
         ["sensors", "Input", "Behind", "7", "2,500+", "94.2 s", "0 s", "0", "3", "\N{EN DASH}", "94 s behind"]
     )
+    page.unroute("**/health")  # The later tests share this page.
 
 
 def test_input_whose_times_have_no_zone_shows_a_warning(tmp_path, browser):
