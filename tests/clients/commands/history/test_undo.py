@@ -66,7 +66,7 @@ class Site:
         """Import a file, and return the IDs of the imports that it warns of."""
         self.capsys.readouterr()
         assert self.run(f"{file}.csv", "--mapping", f"{mapping}.toml", *self.engine, *options) == 0
-        return re.findall(r"triplewire import undo (\w+)", self.capsys.readouterr().err)
+        return re.findall(r"WARNING.*triplewire import undo (\w+)", self.capsys.readouterr().err)
 
     def list_ids(self):
         self.capsys.readouterr()
