@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import secrets
 import threading
 import time
@@ -41,6 +42,7 @@ SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 CLIENT_COUNT = 30
 TOKEN_S = 10
 ACTIONS = ["stop", "kill", "reload", "reload"] * 3
+EMPTY_SECTION_REGEX = re.compile(r"^\[\w+\].*\n(?=\[|\Z)", re.MULTILINE)
 PERMISSIONS = """
 [clients.operator]
 scopes = ["query", "update", "admin"]
@@ -119,6 +121,8 @@ class Cluster:
 
     def write_settings(self, node):
         write_settings(node.settings_path, build_sections(node.version, self.webhook.url))
+        if node.executable:  # An earlier release refuses a section that it does not know, even an empty one.
+            node.settings_path.write_text(EMPTY_SECTION_REGEX.sub("", node.settings_path.read_text()))
 
     def request(self, node, method, path, headers=(), **options):
         if time.monotonic() > self._token_time + TOKEN_S / 4:

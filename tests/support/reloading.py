@@ -19,8 +19,7 @@ from .waiting import wait_until
 def write_settings(path, sections):
     """Write a settings file without the defaults, some of which an earlier release would not know."""
     lines = as_toml(build_section(Config, sections), Config(), with_secrets=True).splitlines(keepends=True)
-    headers = tuple(f"[{name}{end}" for name in sections for end in ".]")
-    path.write_text("".join(line for line in lines if line.startswith(headers) or "  # default: " in line))
+    path.write_text("".join(line for line in lines if line.startswith("[") or "  # default: " in line))
     os.utime(path, (0, 0))  # a reload would wait for a new file to stop changing
 
 
