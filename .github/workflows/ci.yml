@@ -52,7 +52,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v4
         with:
-          ref: ab52e41bcb6b049e2979dbacb49a27735c69aa19 # 0.6.0
+          ref: 5c5b657c5fe4b64093a412749ed5df12502e07fa # 0.7.0
           path: release
       - name: Install the last release
         working-directory: release
