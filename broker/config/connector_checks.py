@@ -124,6 +124,8 @@ def _check_webhook(path: str, output: OutputConfig) -> None:
         raise ConfigError(f'{path}.escape must be "slack" or empty, not {output.escape!r:.80}')
     if output.escape and not (output.body or output.body_removed):
         raise ConfigError(f"{path}.escape needs body or body_removed")
+    if output.repeat_s and not output.body:
+        raise ConfigError(f"{path}.repeat_s needs body, because a repeated notification would add its rows twice")
     if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(output.content_type):
         raise ConfigError(f"{path}.content_type must be printable ASCII")
     _check_headers(path, output.headers, _RESERVED_HTTP_HEADER_PATTERN)

@@ -71,6 +71,7 @@ class OutputConfig(ConnectorConfig):
     zone: str = ""
     headers: dict[str, str] = field(default_factory=dict)
     not_found_s: float = 300.0
+    repeat_s: float = 0.0
     retain: bool = False
     client_id: str = ""
     rejections: int = 3

@@ -26,7 +26,7 @@ _TLS = ("ca", "certificate", "certificate_key")
 _SASL = ("sasl", "token_url", "token_scope", "sasl_extensions")
 _FEED = ("every_s", "headers", "secret_header", "follow_pages", "before")
 _TOPIC = ("retained", "batch", "in_flight", "client_id", "mqtt_version", *_SASL)
-_TEMPLATES = ("body", "body_removed", "headers", "escape", "zone")
+_TEMPLATES = ("body", "body_removed", "repeat_s", "headers", "escape", "zone")
 _WEBHOOK = ("content_type", "not_found_s")
 
 _INAPPLICABLE_SETTINGS = {

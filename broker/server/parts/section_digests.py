@@ -29,7 +29,7 @@ _LOCAL_SETTINGS = frozenset(
         *_SECRET_FILE_SETTINGS,
         *("rules", "shapes", "jsap", "id", "directory"),  # the contents count instead
         *("sasl", "token_url", "token_scope", "sasl_extensions", "mqtt_version"),
-        *("timeout_s", "not_found_s", "max_lag_s", "max_silence_s"),
+        *("timeout_s", "not_found_s", "repeat_s", "max_lag_s", "max_silence_s"),
         *("batch", "in_flight", "waiting_bytes", "set_aside_bytes"),
     }
 )
