@@ -273,9 +273,9 @@ class Connectors:
         return change
 
     def _list_stopped_outputs(self) -> list[ConnectorName]:
-        """Return the outputs whose receivers are gone for good. Any change starts them again."""
+        """Return the outputs whose receivers are gone, or have rejected alarms. Any change starts them again."""
         outputs = self._open.outputs.items()
-        return [ConnectorName("outputs", name) for name, output in outputs if output.is_receiver_permanently_gone]
+        return [ConnectorName("outputs", name) for name, output in outputs if output.awaits_reload]
 
     def _describe_deletions(self, config: Config, unchanged_sections: Container[str]) -> list[str]:
         """Describe the messages that new settings would lose, now or with the next refusal of an input."""

@@ -14,6 +14,7 @@ from triplewire.broker.wire.results import encode_term
 
 EVENT_BODY_MEDIA_TYPE: Final = "application/json"
 _JSON_SEQUENCE_FIELD_PATTERN = re.compile(rb'"sequence":-?[0-9]+')
+_NAME_AFTER_DOLLAR_PATTERN = re.compile(r"\$(?:\{ *|(?!\d))(\w+)")  # also in a malformed placeholder
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +143,11 @@ def term_text(term: Mapping[str, Any]) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
+def list_placeholder_names(template: str) -> list[str]:
+    """Return the names that follow a dollar sign in a webhook's template, whether they are variables or not."""
+    return _NAME_AFTER_DOLLAR_PATTERN.findall(template)
+
+
 class OutputEvent(NamedTuple):
     """A change in a query's results, queued as a message for a webhook, MQTT or Kafka. Its `id` survives retries."""
 
@@ -171,6 +177,14 @@ class OutputEvent(NamedTuple):
         removed = notification["removedResults"]
         added = notification["addedResults"]
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]
+
+    def parse_change(self) -> QueryResultsChange:
+        """Parse the event's JSON body, and return its rows in the form in which they were queued."""
+        variables, *sides = self.parse_added_and_removed_rows()
+        removed, added = (
+            Counter(json.dumps(row, ensure_ascii=False, separators=(",", ":")) for row in rows) for rows in sides
+        )
+        return QueryResultsChange(variables, added, removed)
 
     def with_sequence_number(self, sequence: int) -> OutputEvent:
         """Return a copy of the event with another sequence number, both in the field and in the body."""

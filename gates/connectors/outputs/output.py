@@ -5,11 +5,15 @@ is full, the subscription ends, and all changes until the queue has capacity aga
 
 An event that the receiver will never accept must not block the later ones. It is split if it is too large and
 has several rows, and set aside otherwise.
+
+With `repeat_s`, the present rows are queued again at intervals, but only when the queue is empty. The next interval
+starts when it is empty again, so repetitions never pile up.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import Callable
@@ -70,6 +74,8 @@ class OutputConnector(InternalSubscription):
         self._events_queued_signal = asyncio.Event()
         self._queue_has_room_signal = asyncio.Event()
         self._queue_has_room_signal.set()
+        self._has_current_results = False
+        self._repeat_at: float | None = None  # by the event loop's clock
         self._backoff = Backoff()
         self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
         self._share_again_at = 0.0
@@ -77,15 +83,23 @@ class OutputConnector(InternalSubscription):
         self._is_delivery_stopped = self._keeps_queue = False
         self._queue_file_executor = ThreadPoolExecutor(1, f"output {name}")
 
+    @property
+    def awaits_reload(self) -> bool:
+        """Whether a reload should start the output anew, because its receiver may have been corrected."""
+        return self.is_receiver_permanently_gone or self._undelivered_events.retry_count > 0
+
     def health(self) -> dict[str, Any]:
         """Return the numbers of sent, queued and undeliverable events, and the current error, for `/health`."""
+        problems = [self._delivery_error, self.last_error]
+        if count := self._undelivered_events.unpaged_alarm_count:
+            problems.append(f"{count:,} of the open alarms did not reach the receiver; correct the cause, and reload")
         return {
             "sent": self.sent_event_count,
             "waiting": self._undelivered_events.event_count,
             "waiting_bytes": self._undelivered_events.queued_bytes,
             "set_aside": self.dead_letter_count,
             "last_set_aside": self._last_dead_letter_description,
-            "trouble": join_problems((self._delivery_error, self.last_error)),
+            "trouble": join_problems(problems),
         }
 
     async def run(self) -> None:
@@ -120,11 +134,13 @@ class OutputConnector(InternalSubscription):
 
     async def wait_for_room_for_results(self) -> None:
         """Wait until the queue has capacity for more events."""
+        self._has_current_results = False  # until the next subscription has stored its initial results
         await self._queue_has_room_signal.wait()
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
         await self._enqueue_when_there_is_space([notification for notification, _ in notifications])
+        self._has_current_results = True
         self._events_queued_signal.set()
         if self._undelivered_events.is_full:
             self._queue_has_room_signal.clear()
@@ -167,6 +183,7 @@ class OutputConnector(InternalSubscription):
                     await self._share_next_events()
                     # A shutdown between sending and dropping the events would send them twice.
                     await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
+                await self._wait_for_events_or_repeat()
             except ReceiverPermanentlyGoneError as error:
                 self._record_delivery_failure(f"{error}; nothing more is sent until the next reload or restart", 0.0)
                 self.is_receiver_permanently_gone = True
@@ -176,7 +193,22 @@ class OutputConnector(InternalSubscription):
                 wait_s = self._record_delivery_failure(error.description, 0.0)
             if wait_s:
                 await asyncio.sleep(wait_s)
-            else:
+
+    async def _wait_for_events_or_repeat(self) -> None:
+        """Queue the present rows again if that is due. Otherwise wait until it is, or until there are new events."""
+        repeat_s = self._undelivered_events.config.repeat_s
+        if not repeat_s or not self._has_current_results or self.last_error:
+            await self._events_queued_signal.wait()
+            return
+        now = asyncio.get_running_loop().time()
+        if self._repeat_at is None:
+            self._repeat_at = now + repeat_s
+        if now >= self._repeat_at:
+            await self._run_on_queue_file_thread(self._undelivered_events.enqueue_repetition)
+            self._repeat_at = None
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(self._repeat_at):
                 await self._events_queued_signal.wait()
 
     async def _share_next_events(self) -> None:
@@ -240,6 +272,8 @@ class OutputConnector(InternalSubscription):
         # This stays a problem in `/health` until the receiver accepts another event.
         self._delivery_error = f"set aside the message {self._last_dead_letter_description}"
         log.warning("%s: %s", self.name, self._delivery_error)
+        if self._undelivered_events.retry_count:  # the retries of rejected pages must not hold up a new one for long
+            self._backoff.reset()
         self._signal_if_queue_has_room()
         return True
 

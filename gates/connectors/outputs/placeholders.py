@@ -15,7 +15,7 @@ from urllib.parse import unquote
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.values.zones import parse_zone
-from triplewire.gates.connectors.events import term_text
+from triplewire.gates.connectors.events import list_placeholder_names, term_text
 
 SparqlJsonTerm = Mapping[str, Any]  # as in SPARQL Results JSON
 SparqlJsonRow = Mapping[str, SparqlJsonTerm]
@@ -25,7 +25,6 @@ TermFilter = Callable[[SparqlJsonTerm], SparqlJsonTerm]
 _DOLLAR_PATTERN = re.compile(
     r"\$(?:(?P<escaped>\$)|(?P<named>[^\W\d]\w*)|\{(?P<braced>\w+)(?: *\| *(?P<filter>\w+))?\}|)"
 )
-_NAME_AFTER_DOLLAR_PATTERN = re.compile(r"\$(?:\{ *|(?!\d))(\w+)")  # also in a malformed placeholder
 _DATETIME_PATTERN = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}.{0,40}")
 
 
@@ -115,7 +114,7 @@ class TemplateParser:
         Only then is a URL or header a template, because tokens and parameters such as `$filter` have dollar signs too.
         """
         return any(match["braced"] for match in _DOLLAR_PATTERN.finditer(text)) or any(
-            name in self._query_variables for name in _NAME_AFTER_DOLLAR_PATTERN.findall(text)
+            name in self._query_variables for name in list_placeholder_names(text)
         )
 
     def find_unknown_name(self, text: str, start: int = 0) -> int | None:

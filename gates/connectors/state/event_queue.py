@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import uuid
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
+from itertools import chain
 from pathlib import Path
 
 from triplewire.broker.config.connectors import OutputConfig
@@ -23,6 +25,7 @@ from triplewire.gates.connectors.events import (
     total_body_bytes,
 )
 
+from .paged_alarms import PAGED_ALARMS_SCHEMA, PagedAlarms
 from .state_file import ConnectorStateFile
 
 _SQLITE_SCHEMA = """
@@ -51,6 +54,10 @@ class UndeliveredEventQueue(ConnectorStateFile):
     Sequence numbers rise by one, even after an event was split. To avoid rewriting the queue, the parts are
     stored at and before the position of the split event, and `_sequence_offset_from_splits` is added to every stored
     number when an event is read.
+
+    Attributes:
+        unpaged_alarm_count: The number of alarms in the results whose `body` was set aside, and not delivered since.
+        retry_count: The number of set-aside messages about alarms that are kept for the next subscription.
     """
 
     def __init__(
@@ -67,7 +74,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
-        super().__init__(path, _SQLITE_SCHEMA, session)
+        super().__init__(path, _SQLITE_SCHEMA + PAGED_ALARMS_SCHEMA, session)
         self.configure(config, template_variables)
         self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._event_id_prefix = uuid.uuid4().hex[:12]
@@ -93,7 +100,11 @@ class UndeliveredEventQueue(ConnectorStateFile):
             **(template_variables or {}),
             **({config.key: "key"} if config.key else {}),
         }
-        self._uses_templates = bool(config.body or config.body_removed or template_variables)
+        self._has_body = bool(config.body or config.body_removed)
+        self._uses_templates = self._has_body or bool(template_variables)
+        self._alarms = PagedAlarms(self._database, config)
+        self.unpaged_alarm_count = self.retry_count = 0
+        self._count_rejections()
 
     @property
     def is_full(self) -> bool:
@@ -109,42 +120,32 @@ class UndeliveredEventQueue(ConnectorStateFile):
         """Convert changes in a query's results to events, and append them to the queue in order.
 
         The complete results of a new subscription are first reduced to their difference from the stored results.
+        With a body template, the rows of alarms follow the rules in `paged_alarms.py`.
 
         Raises:
             RequestError: The results lack a variable of the key or of a template.
             StoreError: The file cannot be written. No change is queued in that case.
         """
-        events: list[OutputEvent] = []
-        now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         variables = self.result_variables
-        with self._transaction("FULL"):
+        with self._appending_events() as events:
             for change in changes:
                 self._check_required_query_variables(change)
-                for delta in self._store_change(
-                    change, variables, is_first=self._last_event_sequence_number + len(events) < 0
-                ):
-                    for part in self._split_change_into_messages(delta):
-                        sequence = self._last_event_sequence_number + len(events) + 1
-                        body = part.encode_body(delta.vars, self.subscription_id, sequence)
-                        event_id = f"{self._event_id_prefix}-{sequence}"
-                        events.append(
-                            OutputEvent(
-                                sequence,
-                                id=event_id,
-                                type=part.cloud_event_type,
-                                time=now,
-                                partition_key=part.partition_key,
-                                body=body,
-                            )
-                        )
+                is_first = self._last_event_sequence_number + len(events) < 0
+                deltas = self._store_change(change, variables, is_first=is_first)
+                if self._has_body:
+                    deltas = [part for delta in deltas for part in self._alarms.withhold_all_clears(delta)]
+                self._add_events(events, deltas)
+                if self._has_body and change.is_initial_results:
+                    self._add_events(events, self._alarms.list_retries(change.vars, chain(self._read_events(), events)))
                 variables = change.vars
-            self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
-            last_sequence = self._last_event_sequence_number + len(events)
-            self._database.execute("UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables)))
+            self._database.execute("UPDATE output SET vars = ?", (json.dumps(variables),))
         self.result_variables = variables
-        self._last_event_sequence_number = last_sequence
-        self.event_count += len(events)
-        self.queued_bytes += total_body_bytes(events)
+        self._count_rejections()
+
+    def enqueue_repetition(self) -> None:
+        """Append all rows of the stored results to the queue again. Raise `StoreError` if the file fails."""
+        with self._appending_events() as events:
+            self._add_events(events, [QueryResultsChange(self.result_variables, self._read_results(), Counter())])
 
     def peek(self, max_events: int) -> list[OutputEvent]:
         """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
@@ -173,8 +174,12 @@ class UndeliveredEventQueue(ConnectorStateFile):
         """
         with self._transaction("NORMAL"):  # after a power loss, the events are resent with the same IDs
             stored_bytes = self._delete_events_up_to(sent[-1])
+            if self.retry_count:
+                for event in sent:
+                    self._alarms.record_delivery(event)
         self.event_count -= len(sent)
         self.queued_bytes -= stored_bytes
+        self._count_rejections()
 
     def split_oversized_event(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
         """Split the oldest queued event into events with at most `max_bytes` of rows. Return False if it stays whole.
@@ -184,10 +189,9 @@ class UndeliveredEventQueue(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        variables, *sides = event.parse_added_and_removed_rows()
-        removed, added = (
-            [json.dumps(row, ensure_ascii=False, separators=(",", ":")) for row in rows] for rows in sides
-        )
+        change = event.parse_change()
+        removed = list(change.removed.elements())
+        added = list(change.added.elements())
         if must_shrink:
             max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
         new_parts = list(split_rows_by_size(OutputMessageRows(event.partition_key, removed, added), max_bytes))
@@ -197,7 +201,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         events = []
         for number, part in enumerate(new_parts):
             position = event.sequence - self._sequence_offset_from_splits - extra_count + number
-            body = part.encode_body(variables, self.subscription_id, position)
+            body = part.encode_body(change.vars, self.subscription_id, position)
             events.append(
                 OutputEvent(
                     sequence=position,
@@ -236,7 +240,58 @@ class UndeliveredEventQueue(ConnectorStateFile):
                     fsync_descriptor(file.fileno())
             except OSError as error:
                 raise StoreError(f"{path} cannot be written: {error.strerror}") from error
-        self.remove_delivered([event])
+        with self._transaction("NORMAL"):
+            stored_bytes = self._delete_events_up_to(event)
+            if self._has_body:
+                self._alarms.record_rejection(event)
+        self.event_count -= 1
+        self.queued_bytes -= stored_bytes
+        self._count_rejections()
+
+    @contextmanager
+    def _appending_events(self) -> Iterator[list[OutputEvent]]:
+        """Run the block in a transaction, which also queues the events that the block adds to the yielded list."""
+        events: list[OutputEvent] = []
+        try:
+            with self._transaction("FULL"):
+                yield events
+                self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
+                last_sequence = self._last_event_sequence_number + len(events)
+                self._database.execute("UPDATE output SET sequence = ?", (last_sequence,))
+        except BaseException:
+            self._alarms.clear_cache()
+            raise
+        self._last_event_sequence_number = last_sequence
+        self.event_count += len(events)
+        self.queued_bytes += total_body_bytes(events)
+
+    def _add_events(self, events: list[OutputEvent], changes: Iterable[QueryResultsChange]) -> None:
+        now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        for change in changes:
+            for part in self._split_change_into_messages(change):
+                sequence = self._last_event_sequence_number + len(events) + 1
+                events.append(
+                    OutputEvent(
+                        sequence,
+                        id=f"{self._event_id_prefix}-{sequence}",
+                        type=part.cloud_event_type,
+                        time=now,
+                        partition_key=part.partition_key,
+                        body=part.encode_body(change.vars, self.subscription_id, sequence),
+                    )
+                )
+
+    def _read_events(self) -> Iterator[OutputEvent]:
+        for row in self._database.execute("SELECT * FROM events"):
+            yield OutputEvent(*row)
+
+    def _read_results(self) -> Counter[str]:
+        return Counter(dict(self._database.execute("SELECT row, count FROM answer")))
+
+    def _count_rejections(self) -> None:
+        if self._has_body:
+            with self._translate_sqlite_errors():
+                self.unpaged_alarm_count, self.retry_count = self._alarms.count_rejections()
 
     def _delete_events_up_to(self, last: OutputEvent) -> int:
         """Delete the events up to `last`, and return their stored size."""
@@ -254,12 +309,11 @@ class UndeliveredEventQueue(ConnectorStateFile):
 
     def _split_change_into_messages(self, change: QueryResultsChange) -> Iterator[OutputMessageRows]:
         config = self.config
-        has_body = bool(config.body or config.body_removed)
         if not self._uses_templates:
             return split_change_by_key_and_size(change, config.key, config.message_bytes)
         # A template renders one row per request.
-        sends_added = config.body or not has_body
-        sends_removed = config.body_removed or not has_body
+        sends_added = config.body or not self._has_body
+        sends_removed = config.body_removed or not self._has_body
         return (
             part
             for part in split_change_by_key_and_size(change, config.key, 0)
@@ -274,7 +328,8 @@ class UndeliveredEventQueue(ConnectorStateFile):
         The complete results of a new subscription are reduced to their difference from the stored results.
         """
         if change.is_initial_results:
-            stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
+            self._alarms.clear_cache()
+            stored_rows = self._read_results()
             if stored_rows and previous_variables != change.vars:
                 self._database.execute("DELETE FROM answer")
                 self._update_stored_query_results(change)
