@@ -47,6 +47,7 @@ from .sections import (
     TracingConfig,
     WebSocketConfig,
 )
+from .short_form import add_input_histories
 from .sources import (
     merge_settings_sources,
     parse_setting_override,
@@ -150,7 +151,7 @@ def read_settings(
 
 
 def _build_config(table: dict[str, Any], path: Path | None) -> Config:
-    config = build_section(Config, table)
+    config = add_input_histories(build_section(Config, table))
     if path is not None:
         config = find_named_files(config, path.absolute().parent)
     check_config(config)

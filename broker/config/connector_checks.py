@@ -16,6 +16,7 @@ from .connectors import (
     MAX_UNACKNOWLEDGED_MESSAGES,
     MQTT_VERSIONS,
     SASL_MECHANISMS,
+    SHORT_FORM_FIELDS,
     ConnectorConfig,
     InputConfig,
     OutputConfig,
@@ -23,6 +24,7 @@ from .connectors import (
 )
 from .inapplicable_settings import refuse_inapplicable_settings
 from .sections import Config
+from .short_form import check_short_form
 from .stream_checks import check_subscription_query_settings
 from .topic_address import TopicAddress
 
@@ -52,7 +54,7 @@ def check_connectors(config: Config) -> None:
     for name, input_ in config.inputs.items():
         _check_name("inputs", name)
         if input_.url or input_.receive:
-            _check_input(f"inputs.{name}", input_)
+            _check_input(f"inputs.{name}", input_, config)
         elif input_ != InputConfig():
             raise ConfigError(f"inputs.{name} needs url, where its messages come from, or receive = true")
         if input_.receive and INPUTS_URL_PATH in astuple(config.paths):
@@ -158,17 +160,20 @@ def _check_input_update(path: str, input_: InputConfig) -> None:
     if input_.update and (input_.jsap or input_.id):
         raise ConfigError(f"{path} takes either update, or jsap and id")
     if not input_.update.strip() and not (input_.jsap and input_.id):
-        raise ConfigError(f"{path} needs jsap and id, or update: the update to run for each message")
+        raise ConfigError(f"{path} needs sensor and values, or the update for each message: update, or jsap and id")
     if input_.types and input_.jsap:
         raise ConfigError(f"{path}.types applies only to update; a JSAP file has the types in its forced bindings")
-    if input_.format not in INPUT_FORMATS:
-        raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
     if input_.newest_by and input_.before:
         raise ConfigError(f"{path}.newest_by does not apply with before, since each document replaces the previous one")
 
 
-def _check_input(path: str, input_: InputConfig) -> None:
-    _check_input_update(path, input_)
+def _check_input(path: str, input_: InputConfig, config: Config) -> None:
+    if any(getattr(input_, name) for name in SHORT_FORM_FIELDS):
+        check_short_form(path, input_, config)
+    else:
+        _check_input_update(path, input_)
+    if input_.format not in INPUT_FORMATS:
+        raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
     if input_.accept_refused and not input_.receive:
         raise ConfigError(f"{path}.accept_refused applies only to posts, with receive = true")
     _check_input_limits(path, input_)

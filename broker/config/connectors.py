@@ -1,13 +1,16 @@
 """The settings of outputs and inputs."""
 
 from dataclasses import dataclass, field
+from typing import Annotated
 
 from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, POST, ConnectorKind, find_kind
 from .file_names import FileName, SecretFileName
+from .schema import NumberRange, Shorthand
 
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
+SHORT_FORM_FIELDS = ("sensor", "time", "values", "property_", "value", "base", "history")
 INPUTS_URL_PATH = "/inputs"  # an input receives posts below it
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.
 MAX_UNACKNOWLEDGED_MESSAGES = 30_000
@@ -84,6 +87,31 @@ class OutputConfig(ConnectorConfig):
         return find_kind(self.url, OUTPUT_KINDS)
 
 
+def _expand_path(path: object) -> object:
+    """Put a single path into a list, so that it is not split at its commas."""
+    return [path] if isinstance(path, str) else path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QuantityConfig:
+    """An entry of an input's `values`. The first `path` that has a value counts. The default is the entry's name."""
+
+    path: Annotated[tuple[str, ...], Shorthand(_expand_path)] = ()
+    unit: str = ""
+    range: NumberRange = ()
+
+
+def _expand_values(values: object) -> object:
+    """Turn a list of names, or a table of paths, into a table of `QuantityConfig` tables."""
+    if isinstance(values, str):
+        values = [name.strip() for name in values.split(",") if name.strip()]
+    if isinstance(values, list) and all(isinstance(name, str) for name in values):
+        return {name: {} for name in values}
+    if isinstance(values, dict):
+        return {name: entry if isinstance(entry, dict) else {"path": entry} for name, entry in values.items()}
+    return values
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputConfig(ConnectorConfig):
     """Settings of an input, which runs a SPARQL update for each message.
@@ -93,8 +121,17 @@ class InputConfig(ConnectorConfig):
 
     The update is either the text `update`, or is defined in the application profile `jsap`. `bindings` maps its
     variables to paths in a message. `types` declares the variables of `update`, as a profile's forced bindings do.
+
+    The *short form* has no update, but the paths of a `sensor`, a `time` and `values` (`short_form.py`).
     """
 
+    sensor: str = ""
+    time: str = ""
+    values: Annotated[dict[str, QuantityConfig], Shorthand(_expand_values)] = field(default_factory=dict)
+    property_: str = ""
+    value: str = ""
+    base: str = ""
+    history: str = ""
     update: str = ""
     types: dict[str, str] = field(default_factory=dict)
     format: str = "json"
@@ -121,6 +158,11 @@ class InputConfig(ConnectorConfig):
     document_bytes: int = 16 * 1024 * 1024
     follow_pages: bool = True
     before: str = ""
+
+    @property
+    def is_short_form(self) -> bool:
+        """Whether the input has `sensor` and `values` in place of an update."""
+        return bool(self.sensor)
 
     @property
     def has_elements(self) -> bool:

@@ -21,6 +21,7 @@ from .problems import ProblemCollector
 T = TypeVar("T")
 
 BoolOrAuto = bool | Literal["auto"]
+NumberRange = tuple[float, ...]  # the lowest and the highest number, or empty
 
 _TYPE_DESCRIPTIONS = {
     int: "a whole number",
@@ -37,6 +38,12 @@ class SettingConstraint(NamedTuple):
 
     requirement_text: str
     is_satisfied: Callable[[Any], bool]
+
+
+class Shorthand(NamedTuple):
+    """The annotation of a setting with shorter spellings. `expand` spells those out, and returns others unchanged."""
+
+    expand: Callable[[object], object]
 
 
 def one_of(*choices: str) -> SettingConstraint:
@@ -132,7 +139,11 @@ def _convert_setting_value(field_type: Any, value: Any, path: str) -> Any:
     origin = get_origin(field_type)
     arguments = get_args(field_type)
     if origin is Annotated:
+        if isinstance(arguments[1], Shorthand):
+            value = arguments[1].expand(value)
         return _convert_setting_value(arguments[0], value, path)
+    if field_type == NumberRange:
+        return _convert_range(value, path)
     if origin is tuple:
         return _convert_string_list(value, path)
     if origin is dict:
@@ -158,6 +169,14 @@ def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
     if field_type is str:
         raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[str]} in quotes")  # the value may be a secret
     raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[field_type]}, not {value!r:.200}")
+
+
+def _convert_range(value: Any, path: str) -> NumberRange:
+    if isinstance(value, list | tuple):
+        bounds = tuple(_convert_scalar(float, bound, path) for bound in value)
+        if not bounds or (len(bounds) == 2 and bounds[0] <= bounds[1]):
+            return bounds
+    raise ConfigError(f"{path} must be [lowest, highest], not {value!r:.200}")
 
 
 def _convert_string_list(value: Any, path: str) -> tuple[str, ...]:

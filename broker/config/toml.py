@@ -27,7 +27,8 @@ def _format_table(settings: Any, defaults: Any, path: str, with_secrets: bool) -
     lines = []
     for name, value in _list_setting_names_and_values(settings):
         default = type(value)() if isinstance(settings, dict) else getattr(defaults, name)
-        if is_dataclass(value) or isinstance(settings, Config):  # which also has the tables of named sections
+        has_sections = isinstance(value, dict) and any(map(is_dataclass, value.values()))
+        if is_dataclass(value) or has_sections or isinstance(settings, Config):  # whose tables can be empty
             subtables.append((name, value, default))
             continue
         comment = "" if value == default else f"  # default: {_format_value(default)}"
@@ -45,7 +46,7 @@ def _redact_setting(section: Any, name: str, value: Any) -> Any:
     if isinstance(value, dict):
         return {key: MASK if name == "headers" else redact_url_credentials(text) for key, text in value.items()}
     if isinstance(value, tuple):
-        return tuple(map(redact_url_credentials, value))
+        return tuple(redact_url_credentials(part) if isinstance(part, str) else part for part in value)
     if not isinstance(value, str):
         return value
     if any(setting.name == name and setting.type == SecretFileName for setting in fields(section)):
@@ -73,4 +74,6 @@ def _format_value(value: Any) -> str:
         return "{" + ", ".join(f"{_format_key(name)} = {_format_value(entry)}" for name, entry in value.items()) + "}"
     if isinstance(value, tuple):
         return "[" + ", ".join(map(_format_value, value)) + "]"
+    if isinstance(value, float):
+        return repr(value)  # JSON spells `inf` differently
     return json.dumps(value, ensure_ascii=False)

@@ -36,6 +36,8 @@ def compute_fingerprints(name: ConnectorName, config: OutputConfig | InputConfig
     machine = socket.gethostname() if _LOOPBACK_URL_PATTERN.fullmatch(f"{url}/") else ""
     sparql = config.query if isinstance(config, OutputConfig) else config.update
     work = [sparql.split(), config.id, sorted(config.bindings.items())]
+    if isinstance(config, InputConfig) and config.is_short_form:
+        work = [config.sensor, config.each, config.property_, sorted(config.values)]
     # Posts to another name are other messages, whatever the update is.
     identities = [name.name] if config.kind is POST else [name.name, work]
     return [

@@ -11,6 +11,7 @@ from typing import Any
 
 from triplewire.broker.config import Config, build_section, read_settings
 from triplewire.broker.config.file_names import find_named_files
+from triplewire.broker.config.short_form import add_input_histories
 from triplewire.broker.errors import ConfigError
 
 from .side_files import is_within, list_outside_locations
@@ -54,7 +55,7 @@ class BackupSettings:
                 raise
             table = read_settings(None, overrides=overrides)
             settings.location_errors.append(str(error))
-        settings.config = build_section(Config, settings._select_valid(table, ()))
+        settings.config = add_input_histories(build_section(Config, settings._select_valid(table, ())))
         if path is not None:
             settings.config = find_named_files(settings.config, path.absolute().parent)
         return settings

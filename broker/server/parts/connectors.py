@@ -168,5 +168,7 @@ def _load_input(config: Config, digests: SectionDigests, name: str, input_: Inpu
     path = f"inputs.{name}"
     contents = load_configured_update(path, input_, config).describe() if input_.jsap else None
     converter = MessageToUpdateConverter(path, input_, config)
+    if input_.is_short_form:
+        contents = [converter.digest]  # which covers a base that comes from the prefixes
     digests.add(path, input_, contents, sparql=[input_.update, *input_.types.values(), str(contents)])
     return converter

@@ -32,4 +32,15 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
     # Nothing is added for an input without templates, so that its stored digest stays valid.
     if iri_templates := parse_iri_templates(config.types, profile.namespaces):
         paths.append(iri_templates)
-    return hashlib.blake2b(json.dumps([update, paths], sort_keys=True).encode(), digest_size=16).hexdigest()
+    return _digest([update, paths])
+
+
+def digest_short_form(config: InputConfig, base: str) -> str:
+    """Return the counterpart of `digest_conversion` for an input in the short form."""
+    quantities = {name: astuple(quantity) for name, quantity in config.values.items()}
+    paths = [config.sensor, config.time, config.property_, config.value, config.each]
+    return _digest([base, quantities, paths, config.format, config.times, config.zone])
+
+
+def _digest(value: object) -> str:
+    return hashlib.blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=16).hexdigest()

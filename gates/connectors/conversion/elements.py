@@ -1,10 +1,13 @@
-"""A converted message, whose elements each end with one outcome. Without `each`, the message is its only element."""
+"""A converted message, whose elements each end with one outcome. Without `each`, the message is its only element.
+
+In the short form, each value is an element.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -21,7 +24,7 @@ class Element:
 
     Attributes:
         values: The values of the update's variables, unless one cannot be read.
-        time: The value of the variable in `newest_by`.
+        time: The time of the reading, in the short form or with `newest_by`.
         reason: The reason why the element is *left out*: skipped, refused or unmatched. Otherwise it is empty.
         is_set_aside: Whether the element has been stored for a retry.
     """
@@ -61,6 +64,7 @@ class ConvertedMessage:
         filters: Whether skipped and unmatched elements are intended, and so are not set aside.
         is_snapshot_changed: Whether the update with `before` has changed the dataset, which it can without any element.
         result: The result of the update, once it is applied. Of the messages of a batch, only the first has it.
+        contexts: All that `each` has selected, including what has given no element.
     """
 
     message: InputMessage
@@ -70,6 +74,7 @@ class ConvertedMessage:
     filters: bool = False
     is_snapshot_changed: bool = False
     result: UpdateResult | None = None
+    contexts: Sequence[MessagePathContext] = ()
 
     @property
     def pending(self) -> list[Element]:

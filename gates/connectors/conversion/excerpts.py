@@ -9,14 +9,16 @@ from typing import Any
 
 from .documents import join_pages
 from .elements import Element
+from .paths import MessagePathContext
 
 
-def build_excerpt(elements: Sequence[Element], kept: Collection[Element]) -> bytes:
-    """Return a message's body with `null` in place of the objects among its `elements` that are not `kept`.
+def build_excerpt(contexts: Sequence[MessagePathContext], kept: Collection[Element]) -> bytes:
+    """Return a message's body with `null` in place of the objects among its `contexts` that nothing `kept` is from.
 
     The other elements keep their indexes. Raise `RecursionError` if the body is nested too deeply.
     """
-    omitted_ids = {id(element.context.current_json_element) for element in set(elements).difference(kept)}
+    omitted_ids = {id(context.current_json_element) for context in contexts}
+    omitted_ids -= {id(element.context.current_json_element) for element in kept}
     pages = {id(element.context.json_document): element.context.json_document for element in kept}
     return join_pages([_format_json(page, omitted_ids).encode() for page in pages.values()])
 

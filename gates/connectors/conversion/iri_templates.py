@@ -25,14 +25,19 @@ class IriTemplate(NamedTuple):
         Raises:
             ValueError: The ID is neither a string nor a whole number.
         """
-        if value is None:
-            return None
-        if type(value) not in {str, int}:
-            raise ValueError("an ID must be a string or a whole number")
-        text = str(value)
-        if not text.strip():
-            return None
-        return self.start + encode_iri_part(text) + self.end
+        text = format_id(value)
+        return None if text is None else self.start + encode_iri_part(text) + self.end
+
+
+def format_id(value: object) -> str | None:
+    """Return the text of an ID, or None if it is missing or blank. Raise `ValueError` if it is invalid."""
+    if value is None:
+        return None
+    if type(value) not in {str, int}:
+        raise ValueError("an ID must be a string or a whole number")
+    text = str(value)
+    text.encode()  # raises a ValueError for a lone surrogate
+    return text if text.strip() else None
 
 
 def is_iri_template(type_name: str) -> bool:

@@ -27,7 +27,7 @@ _NEVER_EMPTY_DATATYPES = {
     *_DATETIME_DATATYPES,
     *(XSD + name for name in ("decimal", "double", "float", "boolean", "date", "time", "duration")),
 }
-_NUMBER_PATTERN = re.compile(r"\s*+[+-]?([0-9]++\.?[0-9]*+|\.[0-9]++)([eE][+-]?[0-9]{1,3})?\s*+", re.ASCII)
+NUMBER_PATTERN = re.compile(r"\s*+[+-]?([0-9]++\.?[0-9]*+|\.[0-9]++)([eE][+-]?[0-9]{1,3})?\s*+", re.ASCII)
 
 
 class ValueReader:
@@ -90,7 +90,7 @@ class ValueReader:
         if isinstance(value, str):
             if datatype in _NEVER_EMPTY_DATATYPES and not value.strip():
                 return None
-            if datatype == _XSD_DECIMAL and _NUMBER_PATTERN.fullmatch(value):
+            if datatype == _XSD_DECIMAL and NUMBER_PATTERN.fullmatch(value):
                 return Decimal(value)  # like a JSON number, it may have an exponent or too many digits
         elif datatype in _JSON_DATATYPES and isinstance(value, dict | list) and not _is_json_term(value):
             return json.dumps(value, default=float, separators=(",", ":"), ensure_ascii=False, allow_nan=False)

@@ -6,10 +6,11 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
-from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.config.connectors import SHORT_FORM_FIELDS, InputConfig
 
 # The settings that an input can change while it stays connected.
 _PROCESSING_SETTINGS = (
+    *SHORT_FORM_FIELDS,
     "update",
     "before",
     "jsap",

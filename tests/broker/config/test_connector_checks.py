@@ -63,7 +63,7 @@ def test_invalid_output_connector_setting_is_refused_with_its_name(settings, exp
     ("settings", "expected"),
     [
         ({"url": ""}, "inputs.a needs url"),
-        ({"id": ""}, "inputs.a needs jsap and id"),
+        ({"id": ""}, "inputs.a needs"),
         ({"url": "ftp://a.example/t"}, "inputs.a.url must begin with one of mqtt://"),
         ({"url": "mqtt://a.example/t/#/x"}, "inputs.a.url: +"),
         ({"url": "mqtt://a.example/t+"}, "inputs.a.url: +"),

@@ -1,0 +1,104 @@
+"""The defaults and checks of an input's short form, which has `sensor` and `values` in place of an update."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker.errors import ConfigError, InvalidSetting
+
+from .connectors import SHORT_FORM_FIELDS, InputConfig
+from .history import HistoryConfig
+from .schema import get_setting_name
+from .sections import Config
+
+HISTORY_KEY = ("sensor", "property")
+
+_DEFAULT_BASE = "http://example.org/"
+_LONG_FORM_SETTINGS = ("update", "jsap", "id", "bindings", "types", "newest_by", "before", "must_change")
+_HISTORY_QUERY = (
+    "SELECT ?sensor ?property ?value ?time "
+    "{{ ?sensor <{base}reading> ?reading . "
+    "?reading <{base}property> ?property ; <{base}value> ?value ; <{base}time> ?time }}"
+)
+
+
+def get_base(input_: InputConfig, config: Config) -> str:
+    """Return the IRI with which an input's sensors, properties and vocabulary start."""
+    return input_.base or config.sparql.prefixes.get("ex", _DEFAULT_BASE)
+
+
+def add_input_histories(config: Config) -> Config:
+    """Return settings in which each history that an input names has the defaults for that input's readings."""
+    histories = dict(config.history)
+    for input_ in config.inputs.values():
+        if not input_.history:
+            continue
+        history = histories.get(input_.history, HistoryConfig())
+        histories[input_.history] = replace(
+            history,
+            query=history.query or _HISTORY_QUERY.format(base=get_base(input_, config)),
+            key=history.key or HISTORY_KEY,
+            value=history.value or "value",
+            time=history.time or "time",
+        )
+    return replace(config, history=histories)
+
+
+def check_short_form(path: str, input_: InputConfig, config: Config) -> None:
+    """Raise `ConfigError` if the input in the section `path` is incomplete, or has settings of both forms."""
+    for name in _LONG_FORM_SETTINGS:
+        if getattr(input_, name):
+            other = next(get_setting_name(field) for field in SHORT_FORM_FIELDS if getattr(input_, field))
+            raise InvalidSetting(
+                f"{path}.{name}", f"does not go with `{other}`; an input has either an update, or sensor and values"
+            )
+    if not input_.sensor:
+        raise ConfigError(f"{path} needs sensor: the path of the sensor's ID in a message")
+    if (input_.times or input_.zone) and not input_.time:
+        raise ConfigError(f"{path} needs time, the path of the time to which times and zone apply")
+    if config.store.query_endpoint:
+        raise InvalidSetting(f"{path}.sensor", "requires the embedded store; with a remote store, write an `update`")
+    _check_values(path, input_)
+    _check_base(f"{path}.base", get_base(input_, config))
+    if input_.history:
+        _check_history(f"{path}.history", input_, config)
+
+
+def _check_values(path: str, input_: InputConfig) -> None:
+    if input_.value and not input_.property_:
+        raise InvalidSetting(
+            f"{path}.value", f"needs `property`; for a fixed name, write values.NAME = {input_.value!r}"
+        )
+    if not input_.values and not input_.property_:
+        raise ConfigError(f'{path} needs values, such as ["temperature"], or property: the path of a quantity\'s name')
+    for name, quantity in input_.values.items():
+        if not name.strip():
+            raise InvalidSetting(f"{path}.values", "a name is empty")
+        if quantity.path and input_.property_:
+            raise InvalidSetting(f"{path}.values.{name}", "takes no path beside `property`, because `value` has it")
+
+
+def _check_base(setting: str, base: str) -> None:
+    problem = f"must be an IRI that ends in /, # or :, not {base!r:.200} (the default is the prefix ex)"
+    if not base.endswith(("/", "#", ":")):
+        raise InvalidSetting(setting, problem)
+    try:
+        NamedNode(f"{base}sensor/")
+    except ValueError:
+        raise InvalidSetting(setting, problem) from None
+
+
+def _check_history(setting: str, input_: InputConfig, config: Config) -> None:
+    name = input_.history
+    key = config.history.get(name, HistoryConfig(key=HISTORY_KEY)).key
+    if tuple(variable.removeprefix("?") for variable in key) != HISTORY_KEY:
+        raise InvalidSetting(
+            setting,
+            f"history.{name} has the key {', '.join(key)}, but these readings need {', '.join(HISTORY_KEY)}; "
+            "name a new history here, and keep that section for its points",
+        )
+    for other_name, other in config.inputs.items():
+        if other.history == name and get_base(other, config) != get_base(input_, config):
+            raise InvalidSetting(setting, f"inputs.{other_name} has another base, so each needs its own history")

@@ -1,0 +1,211 @@
+"""The short form of an input, whose settings say only where a message has the sensor's ID, the time and the values.
+
+A message, or each of the elements that `each` selects, is a *report* of one sensor at one time. Each value of a report
+becomes an `Element` of its own, with the same update as an input with `newest_by` could have. So a bad value is set
+aside alone, and the rest of the input treats both forms alike.
+
+A quantity's name is only ever the object of `ex:property`, and a percent-encoded segment of its reading's IRI. So a
+quantity that is called `time` or `value` is one like any other.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from difflib import SequenceMatcher
+from itertools import islice
+
+from triplewire.broker.config import Config, InputConfig
+from triplewire.broker.config.short_form import get_base
+from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.update.reading_order import parse_reading_time
+from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.namespaces import XSD
+from triplewire.jsap.lexical import validate_lexical_form
+from triplewire.jsap.profile import Profile
+
+from .binder import UpdateBinder
+from .conversion_digest import digest_short_form
+from .elements import Element
+from .paths import MessagePathContext
+from .quantities import Finding, ListedQuantities, NamedQuantities
+from .repeated_hour import Report, resolve_repeated_hour_of_reports
+from .short_form_paths import MissingPartError, SensorTemplate, SettingPath, list_paths
+from .times import MessageTimestampParser, ReadingYearCheck
+
+_UPDATE = """\
+DELETE {{ ?reading ex:value ?v ; ex:time ?t ; ex:unit ?u }}
+INSERT {{ ?sensor ex:reading ?reading . ?reading ex:property ?property ; ex:value ?value ; ex:time ?time {unit} }}
+WHERE {{ OPTIONAL {{ ?reading ex:value ?v }} OPTIONAL {{ ?reading ex:time ?t }} OPTIONAL {{ ?reading ex:unit ?u }} }}"""
+_XSD_DATETIME = f"{XSD}dateTime"
+_MAX_LISTED_PATHS = 100
+
+
+@dataclass(slots=True, kw_only=True)
+class _Report(Report):
+    """A report with its values. The `error` is that of its sensor or time, and so concerns all values."""
+
+    context: MessagePathContext
+    findings: list[Finding]
+    error: ValueError | None = None
+
+
+class ShortForm:
+    """The conversion of reports to elements, with the same interface as `LongForm`.
+
+    Raises:
+        ConfigError: A setting of the section `path` can never apply to a message.
+    """
+
+    before = None
+    has_variable_graph = False
+
+    def __init__(self, path: str, config: InputConfig, broker_config: Config) -> None:
+        self._section = path
+        self._config = config
+        self._base = get_base(config, broker_config)
+        self._sensor = SensorTemplate(f"{path}.sensor", config, self._base)
+        default_time = "t" if config.format == "senml" else "$time"
+        self._time_path = SettingPath(f"{path}.time", config.time or default_time, config)
+        self._quantities = NamedQuantities(path, config) if config.property_ else ListedQuantities(path, config)
+        self._timestamp_parser = MessageTimestampParser(path, config)
+        self._year_check = ReadingYearCheck(config)
+        self._binder_with_unit = _create_binder(self._base, has_unit=True)
+        self._binder_without_unit = _create_binder(self._base, has_unit=False)
+        self._has_seen_message = False
+        self._unseen_names = set(config.values)
+        paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
+        self.needs_parsed_json_body = any(each.needs_parsed_json_body for each in paths)
+        self.digest = digest_short_form(config, self._base)
+        self.iri_templates = [self._sensor.text]
+
+    @property
+    def warning(self) -> str:
+        """A warning about times without a zone, and about the entries of `values` that no message has had."""
+        warnings = [self._timestamp_parser.warning]
+        entries = [
+            f"{name} (at {' or '.join(quantity.path)})" if quantity.path else name
+            for name, quantity in self._config.values.items()
+            if name in self._unseen_names
+        ]
+        if entries and self._has_seen_message:
+            warnings.append(f"{self._section}.values: no message so far has had {', '.join(entries)}")
+        return "; ".join(filter(None, warnings))
+
+    def convert(self, contexts: Sequence[MessagePathContext], json_error: str, *, may_skip: bool) -> list[Element]:
+        """Return an element for each value. If there is none at all, return one element with that reason."""
+        reports = [self._read_report(context) for context in contexts]
+        self._has_seen_message = True
+        if self._config.zone:
+            resolve_repeated_hour_of_reports([report for report in reports if report.error is None])
+        results = [result for report in reports if report.findings for result in self._convert_report(report)]
+        if contexts and not results:
+            results = [(Element(contexts[0]), MissingPartError(self._describe_lack_of_values(contexts[0])))]
+        for element, error in results:
+            if error is not None:
+                is_skipped = may_skip and isinstance(error, MissingPartError)
+                outcome = ElementOutcome.SKIPPED if is_skipped else ElementOutcome.REFUSED
+                element.leave_out(outcome, f"{error}{json_error}")
+        return [element for element, _ in results]
+
+    def _read_report(self, context: MessagePathContext) -> _Report:
+        all_findings = self._quantities.find(context)
+        findings = [finding for finding in all_findings if finding.is_present]
+        # A report whose values are all missing still takes its place in the order of a repeated hour.
+        names = frozenset(finding.name for finding in findings or all_findings)
+        if findings:
+            self._unseen_names -= names
+        report = _Report(names, context=context, findings=findings)
+        try:
+            report.sensor = self._sensor.fill(context)
+            report.time = self._read_time(context)
+        except ValueError as error:
+            report.error = error
+        return report
+
+    def _read_time(self, context: MessagePathContext) -> str:
+        path = self._time_path
+        try:
+            time = self._timestamp_parser.convert_timestamp(path.extract_value(context), context.message.timestamp)
+        except ValueError as error:
+            raise ValueError(f"{path.text}: {error}") from error
+        if time is None or time == "":
+            raise MissingPartError(f"there is no time at {path.text}")
+        if isinstance(time, datetime):
+            return time.isoformat().replace("+00:00", "Z")
+        return time if isinstance(time, str) else str(time)  # which keeps a `RepeatedLocalTime`
+
+    def _parse_time(self, text: str) -> datetime:
+        try:
+            time = parse_reading_time(validate_lexical_form(text, _XSD_DATETIME))
+        except ValueError:
+            raise ValueError(f"{text!r:.100} is not a date with a time; for another format, set `times`") from None
+        self._year_check.check(time)
+        return time
+
+    def _convert_report(self, report: _Report) -> list[tuple[Element, ValueError | None]]:
+        """Return the element of each value, and the error for which it has no update."""
+        time = None
+        if report.error is None:
+            try:
+                time = self._parse_time(report.time)
+            except ValueError as time_error:
+                report.error = ValueError(f"{self._time_path.text}: {time_error}")
+        results = []
+        for finding in report.findings:
+            element = Element(self._name_element(report.context, finding.name), time=time)
+            element.values = {
+                "sensor": report.sensor,
+                "property": finding.name,
+                "value": finding.value,
+                "unit": finding.unit,
+                "time": report.time,
+            }
+            error = report.error or finding.error
+            if error is None:
+                element.update = self._fill_update(report, finding)
+            results.append((element, error))
+        return results
+
+    def _name_element(self, context: MessagePathContext, quantity_name: str) -> MessagePathContext:
+        """Tell the values of a report apart. An element's ID must survive the correction of a path, unit or range."""
+        if self._config.property_:  # the report has only one value
+            return context
+        key = context.element_key_or_index
+        name = quantity_name if key is None else f"{key}.{quantity_name}"
+        return MessagePathContext(context.message, context.json_document, context.current_json_element, name)
+
+    def _fill_update(self, report: _Report, finding: Finding) -> Update:
+        segment = encode_iri_part(finding.name)
+        values = {
+            "sensor": report.sensor,
+            "reading": f"{report.sensor}/{segment}",
+            "property": self._base + segment,
+            "value": finding.value,
+            "time": report.time,
+        }
+        if not finding.unit:
+            return self._binder_without_unit.bind(values)
+        values["unit"] = finding.unit
+        return self._binder_with_unit.bind(values)
+
+    def _describe_lack_of_values(self, context: MessagePathContext) -> str:
+        reason = f"there is no value {textwrap.shorten(self._quantities.description, 100, placeholder=' ...')}"
+        paths = list(islice(list_paths(context.current_json_element), _MAX_LISTED_PATHS))
+        if not paths:
+            return reason
+        # A reason is cut short, so the paths that the user has probably meant come first.
+        wanted = self._quantities.paths[0].text
+        paths.sort(key=lambda path: -SequenceMatcher(None, wanted, path).quick_ratio())
+        return f"{reason}; the message has {', '.join(paths)}"
+
+
+def _create_binder(base: str, *, has_unit: bool) -> UpdateBinder:
+    variables = {name: {"type": "uri"} for name in ("sensor", "reading", "property")}
+    variables |= {"value": {}, "time": {"datatype": _XSD_DATETIME}}
+    if has_unit:
+        variables["unit"] = {}
+    entry = {"sparql": _UPDATE.format(unit="; ex:unit ?unit" if has_unit else ""), "forcedBindings": variables}
+    return UpdateBinder(Profile.of({"namespaces": {"ex": base}, "updates": {"reading": entry}}), "reading")

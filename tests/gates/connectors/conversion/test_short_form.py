@@ -1,0 +1,240 @@
+"""The short form of an input, from settings and a message to stored readings."""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+import pytest
+from pyoxigraph import Store
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.checks import check_config
+from triplewire.broker.errors import ConfigError, RequestTooLarge
+from triplewire.broker.update.combined import combine_updates
+from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+from triplewire.gates.connectors.message import InputMessage
+
+ARRIVAL = datetime(2026, 10, 26, tzinfo=UTC)
+FORMATS = tomllib.loads(Path(__file__).with_name("device_formats.toml").read_text(encoding="utf-8"))
+QUERY = """PREFIX ex: <http://example.org/> SELECT ?reading ?value ?unit ?time {
+    ?sensor ex:reading ?reading . ?reading ex:property ?property ; ex:value ?value ; ex:time ?time
+    FILTER(STR(?reading) = CONCAT(STR(?sensor), "/", STRAFTER(STR(?property), STR(ex:))))
+    OPTIONAL { ?reading ex:unit ?unit } } ORDER BY ?reading"""
+PARSERS = {"decimal": float, "double": float, "boolean": json.loads, "string": str}
+
+
+def create_converter(**settings):
+    defaults = {"sensor": "id", "receive": "url" not in settings}
+    config = build_section(Config, {"inputs": {"a": defaults | settings}})
+    check_config(config)
+    return MessageToUpdateConverter("inputs.a", config.inputs["a"], config)
+
+
+def build_message(body, topic="t"):
+    text = body if isinstance(body, str) else json.dumps(body)
+    return InputMessage(topic, text.encode(), ARRIVAL)
+
+
+def convert(body, **settings):
+    return create_converter(**settings).convert(build_message(body))
+
+
+def apply(*messages):
+    """Return the readings that a store has after some converted messages, and the set of their times."""
+    store = Store()
+    for message in messages:
+        store.update(combine_updates(message.updates).sparql)
+    readings, times = [], set()
+    for iri, value, unit, time in store.query(QUERY):
+        parse = PARSERS[value.datatype.value.partition("#")[2]]
+        units = [unit.value] if unit else []
+        readings.append([iri.value.removeprefix("http://example.org/sensor/"), parse(value.value), *units])
+        times.add(datetime.fromisoformat(time.value))
+    return readings, times
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_common_format_gives_its_readings(name):
+    case = FORMATS[name]
+    converter = create_converter(**tomllib.loads(case["settings"]))
+    converted = converter.convert(build_message(case["message"], case.get("topic", "t")))
+    time = case.get("time", ARRIVAL)
+    assert not converted.dropped
+    assert apply(converted) == (case["readings"], {time})
+    assert {element.time for element in converted.elements} == {time}
+
+
+@pytest.mark.parametrize(
+    ("value", "quantity", "expected"),
+    [
+        (0, {}, Decimal(0)),
+        (False, {}, False),
+        ("False", {}, False),
+        (" OPEN\n", {}, "OPEN"),
+        ("2.8V", {}, "2.8V"),
+        ("2.8V", {"unit": "V"}, Decimal("2.8")),
+        ("21", {"unit": "1"}, Decimal(21)),
+        ("\ufeff1e3", {}, Decimal(1000)),
+        (0.1, {"range": [0.1, 0.1]}, Decimal("0.1")),
+        (1e-30, {}, Decimal("1e-30")),
+        (1e30, {"range": [0, float("inf")]}, Decimal("1e30")),
+    ],
+)
+def test_value_has_the_type_of_its_meaning(value, quantity, expected):
+    readings, _ = apply(convert({"id": "a", "v": value}, values={"v": quantity}))
+    expected = float(expected) if isinstance(expected, Decimal) else expected
+    assert repr(readings[0][1]) == repr(expected)
+
+
+@pytest.mark.parametrize("missing", [None, float("nan"), "NaN", "n/a", "", " ", "nan V"])
+def test_missing_value_leaves_its_quantity_alone_or_yields_to_the_next_path(missing):
+    values = {"v": {"unit": "V"}, "w": {"path": ["v", "w"], "unit": "V"}}
+    first = convert({"id": "a", "v": 1}, values=values)
+    second = convert({"id": "a", "v": missing, "w": 2}, values=values)
+    assert not second.dropped
+    assert apply(first, second)[0] == [["a/v", 1, "V"], ["a/w", 2, "V"]]
+
+
+@pytest.mark.parametrize("filters", [False, True])
+@pytest.mark.parametrize(
+    ("value", "quantity"),
+    [
+        ("2800 mV", {"unit": "V"}),
+        ("2,8", {"unit": "V"}),
+        ("V", {"unit": "V"}),
+        (True, {"range": [0, 1]}),
+        (61, {"range": [-50, 60]}),
+        ({"type": "uri", "value": "urn:x"}, {}),
+        ([1], {}),
+        (float("inf"), {}),
+        ("1e350", {}),
+        ("1e999", {}),
+        ("\ud800", {}),
+    ],
+)
+def test_bad_value_is_set_aside_alone_with_its_path(value, quantity, filters):
+    values = {"bad": {"path": "data.x", **quantity}, "good": {}}
+    converted = convert({"id": "a", "data": {"x": value}, "good": 1}, values=values, filters=filters)
+    converted.raise_if_refused()
+    [element] = converted.dropped
+    assert "data.x" in element.reason
+    assert apply(converted)[0] == [["a/good", 1]]
+
+
+@pytest.mark.parametrize(
+    ("change", "path", "is_filtered"),
+    [
+        ({"dev": " "}, "dev", True),
+        ({"dev": 1.5}, "dev", False),
+        ({"dev": "\ud800"}, "dev", False),
+        ({"stamp": None}, "stamp", True),
+        ({"stamp": "yesterday"}, "stamp", False),
+        ({"stamp": "2026-05-04"}, "stamp", False),
+        ({"stamp": 1777896000}, "stamp", False),
+        ({"stamp": {"value": "2026-05-04T12:00:00Z"}}, "stamp", False),
+        ({"stamp": "1970-01-01T00:00:09Z"}, "stamp", False),
+        ({"kind": None}, "kind", True),
+        ({"kind": ["t"]}, "kind", False),
+        ({"level": None, "deep": [{"levl": 1}]}, "deep.0.levl", True),
+    ],
+)
+def test_reason_names_the_path_and_filters_hide_only_what_is_missing(change, path, is_filtered):
+    body = {"dev": "a", "stamp": "2026-05-04T12:00:00Z", "kind": "t", "level": 1} | change
+    settings = {"sensor": "dev", "time": "stamp", "property": "kind", "value": "level"}
+    [element] = convert(body, **settings).dropped
+    assert path in element.reason
+    assert "?" not in element.reason
+    assert bool(convert(body, **settings, filters=True).dropped) != is_filtered
+
+
+def test_filters_do_not_hide_a_message_that_is_not_json():
+    assert convert("{", values=["v"], filters=True).dropped
+
+
+def test_names_from_a_message_stay_text():
+    names = ["value", "time", "unit", "reading", "property", "sensor/a", "ex:x", "?v", "UNDEF", "> } ; #", ".", ".."]
+    body = [{"id": sensor, "name": name, "value": name} for sensor in ("a", "a/value", "..") for name in names]
+    expected = [[f"{encode_iri_part(row['id'])}/{encode_iri_part(row['name'])}", row["name"]] for row in body]
+    assert apply(convert(body, each="$body", property="name"))[0] == sorted(expected)
+
+
+def test_template_encodes_only_its_ids():
+    converted = convert({"site": "a/b", "n": 7, "v": 1}, sensor="x:{site}/{n}", values=["v"])
+    assert apply(converted)[0] == [["x:a%2Fb/7/v", 1]]
+
+
+@pytest.mark.parametrize("sensor", ["{a} {b}", "{a", "{}", "$topic.2", "a..b"])
+def test_unusable_sensor_is_refused(sensor):
+    with pytest.raises(ConfigError, match=r"inputs\.a\.sensor"):
+        create_converter(sensor=sensor, values=["v"])
+
+
+def test_next_reading_replaces_or_removes_the_unit():
+    messages = [convert({"id": "a", "v": 1}, values={"v": {"unit": unit}}) for unit in ("V", "mV", "")]
+    assert apply(*messages[:2])[0] == [["a/v", 1, "mV"]]
+    assert apply(*messages)[0] == [["a/v", 1]]
+
+
+def test_elements_counts_reports_and_not_values():
+    settings = {"each": "$body", "values": ["v", "w"], "elements": 2}
+    report = {"id": "a", "v": 1, "w": 2}
+    assert len(convert([report] * 2, **settings).updates) == 4
+    with pytest.raises(RequestTooLarge):
+        convert([report] * 3, **settings)
+
+
+def test_excerpt_of_a_bad_value_is_small_and_gives_only_that_value_after_a_correction():
+    body = [{"id": number, "v": number, "w": 1, "note": "x" * 100} for number in range(100)]
+    body += [{"note": "x" * 100}] * 100
+    converter = create_converter(each="$body", values={"v": {"range": [0, 98]}, "w": {}})
+    converted = converter.convert(build_message(body))
+    excerpt = converter.shorten(converted, converted.dropped)
+    assert list(filter(None, json.loads(excerpt.body))) == [body[99]]
+    corrected = create_converter(each="$body", values={"w": {}, "v": {"path": "/v", "unit": "V"}})
+    retried = corrected.convert(excerpt, {element.compute_id() for element in converted.dropped})
+    assert apply(retried)[0] == [["99/v", 99, "V"]]
+
+
+@pytest.mark.parametrize("layout", ["wide", "sparse", "falling", "long by time", "long by name"])
+def test_order_decides_the_repeated_hour_for_all_values(layout):
+    start = datetime(2026, 10, 24, 23, tzinfo=UTC)
+    rows = []
+    for hour in range(4):
+        local = (start + timedelta(hours=hour)).astimezone(ZoneInfo("Europe/Berlin"))
+        rows += [{"id": sensor, "at": f"{local:%FT%T}", "v": hour, "w": hour} for sensor in "ab"]
+    settings = {"each": "$body", "time": "at", "zone": "Europe/Berlin", "values": ["v", "w"]}
+    if layout == "sparse":
+        rows[4]["w"] = rows[5]["v"] = rows[5]["w"] = None
+    elif layout == "falling":
+        rows.reverse()
+    elif layout != "wide":
+        settings["property"] = "name"
+        rows = [row | {"name": name, "value": row[name]} for row in rows for name in "vw"]
+        if layout == "long by name":
+            rows.sort(key=lambda row: row["name"])
+    for element in convert(rows, **settings).elements:
+        assert element.time == start + timedelta(hours=int(element.values["value"]))
+
+
+def test_warning_names_the_entries_that_no_message_has_had():
+    converter = create_converter(values={"humidity": {}, "temperature": "temprature"}, filters=True)
+    assert not converter.warning
+    converter.convert(build_message({"id": "a", "humidity": 1}))
+    converter.convert(build_message({"id": "a"}))
+    assert "temprature" in converter.warning
+    assert "humidity" not in converter.warning
+    converter.convert(build_message({"id": "a", "temprature": 1}))
+    assert not converter.warning
+
+
+def test_digest_changes_with_each_setting_that_changes_the_readings():
+    changes = [{}, {"sensor": "x"}, {"time": "x"}, {"base": "urn:x:"}, {"property": "x"}, {"each": "x"}]
+    changes += [{"values": {"v": entry}} for entry in ("x", {"unit": "x"}, {"range": [0, 1]})]
+    digests = {create_converter(**{"values": ["v"], **change}).digest for change in changes}
+    assert len(digests) == len(changes)
