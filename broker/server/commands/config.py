@@ -65,20 +65,48 @@ def config(
     print(as_toml(_load_and_check(config_path, settings, engine_jpar, endpoint_jpar), Config()), end="")
 
 
-@click.command(epilog=format_examples("triplewire check broker.toml --data data"))
+@click.command(
+    epilog=format_examples(
+        "triplewire check broker.toml --data data",
+        "triplewire check broker.toml --input sensors --topic sensors/park < message.json",
+    )
+)
 @click.argument("file", type=click.Path(path_type=Path))
 @_data_option
 @click.option("--secure", is_flag=True, help="Also require tokens, as `serve --secure` does.")
 @_override_option
-def check(file: Path, data: str | None, settings: tuple[str, ...], *, secure: bool) -> None:
+@click.option("--input", "input_name", metavar="NAME", help="Try the message on standard input with this input.")
+@click.option("--topic", help="The topic of that message.")
+@click.option("--key", help="The key of that message, if it is a Kafka record.")
+def check(
+    file: Path,
+    data: str | None,
+    settings: tuple[str, ...],
+    *,
+    secure: bool,
+    input_name: str | None,
+    topic: str | None,
+    key: str | None,
+) -> int:
     """Check a settings file, and the files that it names. If anything is invalid, list the problems and exit with 2.
 
     The check opens no data and no connection, so a broker may be running. To see what the file would change in that
     broker, run `triplewire reload --dry-run`.
+
+    With --input, print what that input reads from a message instead, and why it leaves out the rest. The exit code is
+    1 if the message has no reading, or if something would be set aside.
     """
     options = {"store.data": data, "security.enabled": "true" if secure else None}
-    _load_and_check(file, build_config_overrides(options, settings))
+    overrides = build_config_overrides(options, settings)
+    if input_name is not None:
+        from .message_trial import try_message
+
+        return try_message(file, overrides, input_name, topic, key)
+    if topic or key:
+        raise click.UsageError("--topic and --key need --input")
+    _load_and_check(file, overrides)
     print(f"{file} is valid")
+    return 0
 
 
 def _load_and_check(
