@@ -25,6 +25,7 @@ from .help import SectionedCommand, format_examples
 from .top import format_duration
 
 _STATES = ("ok", "degraded", "stuck")
+_ALARM_STATES = ("watched", "pending", "open")
 # For each kind of section: its label, its key in /health, and its counters. Only the first is printed if it is 0.
 _SECTION_KINDS = (
     ("input", "inputs", ("taken", "waiting", "set_aside", "lost")),
@@ -72,9 +73,10 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for name, problem in health.get("problems", {}).items():
         since = datetime.fromisoformat(problem["since"]).astimezone()
         yield "problem", f"{name}, since {since:%Y-%m-%d %H:%M %Z}: {problem['reason']}"
-    for section in health.get("inputs", {}).get("of", {}).values():
-        if warning := section.get("warning"):
-            yield "warning", warning
+    for key in "inputs", "alarms":
+        for name, section in health.get(key, {}).get("of", {}).items():
+            if warning := section.get("warning"):
+                yield "warning", warning if f"{key}.{name}" in warning else f"{key}.{name}: {warning}"
     if "uptime_s" in health:
         yield "running", f"for {format_duration(health['uptime_s'])}"
     if "dataset" in health:
@@ -88,7 +90,16 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
         for name, section in health.get(key, {}).get("of", {}).items():
             counts = [f"{_format_counter(section, counters[0])} since the start"]
             counts += [_format_counter(section, counter) for counter in counters[1:] if section.get(counter)]
-            yield label, f"{name}: {', '.join(counts)}"
+            yield label, f"{name}: {', '.join(counts)}{_describe_results(section)}"
+
+
+def _describe_results(section: dict[str, Any]) -> str:
+    """Return the end of a section's line: the outcomes of an input's elements, or the state of an alarm rule's keys."""
+    if outcomes := [f"{count:,} {outcome}" for outcome, count in section.get("elements", {}).items() if count]:
+        return f"; elements: {', '.join(outcomes)}"
+    if states := [_format_counter(section, state) for state in _ALARM_STATES if section.get(state) is not None]:
+        return f"; now {', '.join(states)}"
+    return ""
 
 
 def _format_counter(section: dict[str, Any], counter: str) -> str:

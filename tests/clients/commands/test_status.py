@@ -47,6 +47,18 @@ def test_counters_agree_with_their_numbers(fake, capsys):
     assert re.findall(r"\d \w+", capsys.readouterr().out) == ["1 run", "2 failures"]
 
 
+def test_outcomes_of_inputs_and_states_of_alarm_rules_are_printed(fake, capsys):
+    inputs = {"a": {"taken": 3, "elements": {"changed": 0, "skipped": 4}}}
+    alarms = {"new": {"runs": 5, "watched": 0, "pending": 6, "open": 7, "warning": "no keys"}, "old": {"runs": 8}}
+    health = {"status": "ok", "inputs": {"of": inputs}, "alarms": {"of": alarms}}
+    fake.replies.append((200, {}, json.dumps(health).encode()))
+    cli.run(["status", "--url", fake.http])
+    output = capsys.readouterr().out
+    counts = ["3 taken", "4 skipped", "5 runs", "0 watched", "6 pending", "7 open", "8 runs"]
+    assert re.findall(r"\d \w+", output) == counts
+    assert "alarms.new: no keys" in output
+
+
 def test_times_without_a_zone_cause_a_warning_until_the_zone_is_set(tmp_path, capsys):
     section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
     broker = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
