@@ -12,7 +12,7 @@ from support.feeds import FeedServer
 from support.kafka_topics import create_topic, delete_records, produce
 from support.numbered_readings import fetch_readings, format_overrides, run_connectors_command
 from support.running import free_port
-from support.value_histories import HTTP
+from support.value_histories import HTTP, read_values
 from support.waiting import wait_until
 
 from data_paths.link import HOST
@@ -145,6 +145,34 @@ class MqttInput(Input):
         self.link.restore()
         self.wait_until_connected()
         self.expect_reported_loss("session")
+
+
+class ShortFormInput(MqttInput):
+    """An input in the short form, whose numbers are read from its history. A late reading also gets a point there."""
+
+    quick = ("refuses_one",)
+
+    def start(self):
+        form = {"sensor": "$topic", "time": "at", "values": "n,other", "history": "readings"}
+        self.broker = self.start_with(format_overrides("inputs", {"a": form | self.settings}))
+
+    def read(self):
+        return [int(value) for _, name, value in read_values(self.broker, "readings") if name == "n"]
+
+    def refuses_one(self):
+        """One message has a bad time. Another has a bad value beside its number, which must arrive."""
+        self.start_working()
+        self.expect_set_aside(build_reading(0) | {"at": "no time"}, "no time")
+        self.expected += self.take_numbers(1)
+        self.expect_set_aside(build_reading(self.expected[-1]) | {"other": []}, "other")
+
+    def no_effect(self):
+        """The messages lack all values, which `filters` permits. Then the device's clock is set back."""
+        self.settings |= {"filters": True, "max_silence_s": TIMEOUT_S}
+        self.start_working()
+        self.deliver([build_reading(None) | {"other": 1}])
+        self.expect_silence(lambda: build_reading(None))
+        self.expect_silence(lambda: build_reading(None, age=timedelta(days=1)) | {"other": 2})
 
 
 class KafkaInput(Input):
