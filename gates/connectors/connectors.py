@@ -41,6 +41,7 @@ from .factory import ConnectorFactory
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .open_connectors import OpenConnectors
 from .post import Post, PostOutcome, read_secret_hashes
+from .sensor_moves import describe_sensor_moves
 from .stored_states import OrphanedState, StoredStates
 
 if TYPE_CHECKING:
@@ -269,6 +270,7 @@ class Connectors:
         input_settings = {name: InputSettings(config.inputs[name], each) for name, each in message_converters.items()}
         change = _ConnectorsChange(partial(self._switching, config, input_settings, unchanged_sections))
         change.confirmations = self._describe_deletions(config, unchanged_sections)
+        change.confirmations += describe_sensor_moves(self._input_settings, input_settings)
         change.resumed = [str(name) for name in self._list_stopped_outputs() if str(name) in unchanged_sections]
         return change
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import InvalidSetting, RequestError, StoreError
 from triplewire.broker.history.definition import HistoryDefinition
+from triplewire.broker.history.meaning import Meaning
 from triplewire.broker.history.storage.schema import check_format, connect_for_reading
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -57,6 +58,17 @@ def check_file(definition: HistoryDefinition, path: Path) -> FileSummary:
             f"the keys in {path} have {column_count} columns; rename the history, or delete that file",
         )
     return FileSummary(fingerprint, column_count)
+
+
+def check_key_names(definition: HistoryDefinition, file: FileSummary) -> None:
+    """Raise `InvalidSetting` if a file has points whose key variables differ from those of the definition."""
+    meaning = Meaning.from_fingerprint(file.fingerprint)
+    if file.key_column_count is not None and meaning is not None and meaning.key != definition.key_variables:
+        raise InvalidSetting(
+            f"history.{definition.name}.key",
+            f"the stored points have the key {', '.join(meaning.key)}, but an input's readings need "
+            f"{', '.join(definition.key_variables)}; give that input's `history` a new name",
+        )
 
 
 def check_query(definition: HistoryDefinition, store: EmbeddedStore) -> None:

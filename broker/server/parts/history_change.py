@@ -14,7 +14,7 @@ from triplewire.broker.history.points import Position
 from triplewire.broker.history.record.change import Change as FileChange
 from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.history.reload.catch_up import RecordSource
-from triplewire.broker.history.reload.inspection import Findings, check_file, check_query, inspect_rows
+from triplewire.broker.history.reload.inspection import Findings, check_file, check_key_names, check_query, inspect_rows
 from triplewire.broker.history.reload.past_switches import Stage, find_switches, plan_stages
 from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.history.reload.row_scan import limit_duration
@@ -108,6 +108,8 @@ class HistoryChange(Change):
         file = check_file(definition, self._recorder.locate_file(definition.name))
         if definition.has_same_meaning(file.fingerprint):
             return Findings()
+        if any(input_.history == definition.name for input_ in self._transition.config.inputs.values()):
+            check_key_names(definition, file)  # a section of the user's own may just rename its variables
         check_query(definition, self._store)
         if self._is_start and not file.fingerprint:  # no earlier query is known, so this one may have been in force
             return Findings()

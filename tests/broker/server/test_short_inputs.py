@@ -1,0 +1,97 @@
+"""The short form of an input in running brokers: histories, retries, alarms, reloads and followers."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from support.numbered_readings import list_set_aside, run_connectors_command
+from support.value_histories import HTTP, parse_rows, read_values, update
+from support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+INPUT = {"receive": True, "each": "$body", "sensor": "id", "time": "at", "values": {"t": "t", "h": "h"}}
+RECORDED = INPUT | {"history": "readings"}
+START = datetime(2026, 5, 4, tzinfo=UTC)
+
+
+@pytest.fixture
+def data(tmp_path):
+    return "--data", tmp_path / "data"
+
+
+def build_report(minute, sensor="a", **values):
+    return {"id": sensor, "at": (START + timedelta(minutes=minute)).isoformat(), **values}
+
+
+def post(broker, *reports):
+    response = HTTP.post(f"{broker.http}/inputs/a", json=reports, timeout=300)
+    assert response.is_success, response.text
+    return response.json()["elements"]
+
+
+def select(broker, query):
+    return parse_rows(HTTP.get(f"{broker.http}/query", params={"query": query}, headers={"Accept": "text/csv"}))
+
+
+def read_present(broker):
+    return dict(select(broker, "SELECT ?reading ?value { ?reading :value ?value }"))
+
+
+@pytest.mark.quick
+def test_value_that_was_out_of_range_joins_its_history_after_a_correction(reloadable, data):
+    narrow = RECORDED | {"values": {"t": {"range": [0, 30]}, "h": "h"}}
+    broker = reloadable(*data, inputs={"a": narrow})
+    assert post(broker, build_report(0, t=35, h=1), build_report(1, t=20, h=2))["refused"] == 1
+    broker.reload(inputs={"a": RECORDED})
+    assert run_connectors_command(broker, "retry", "a").exit_code == 0
+    assert not list_set_aside(broker, "a")
+    assert read_present(broker) == {"sensor/a/t": "20", "sensor/a/h": "2"}
+    points = [point[1:] for point in read_values(broker, "readings")]
+    assert sorted(points) == [("h", "1"), ("h", "2"), ("t", "20"), ("t", "35")]
+
+
+def test_correction_keeps_the_messages_that_are_set_aside_in_memory(reloadable):
+    broker = reloadable(inputs={"a": INPUT | {"values": {"t": "typo"}}})
+    assert HTTP.post(f"{broker.http}/inputs/a", json=[build_report(0, t=1)]).status_code == 400
+    assert "typo" in broker.health()["inputs"]["of"]["a"]["warning"]
+    broker.reload(inputs={"a": INPUT})
+    assert run_connectors_command(broker, "retry", "a").exit_code == 0
+    assert read_present(broker) == {"sensor/a/t": "1"}
+
+
+def test_rule_never_sees_half_a_message(reloadable):
+    query = "SELECT * { ?s :reading [ :property :t ; :value ?t ], [ :property :h ; :value ?h ] }"
+    broker = reloadable(inputs={"a": INPUT}, alarms={"reversed": {"query": query, "key": "s", "when": "?h > ?t"}})
+    reports = [build_report(minute, t=level, h=level - 5) for minute, level in enumerate([30, 60] * 20)]
+    for report in reports[:20]:
+        post(broker, report)
+    post(broker, *reports[20:])
+    post(broker, build_report(0, "marker", t=0, h=1))
+    wait_until(lambda: ("sensor/marker",) in select(broker, "SELECT ?s { ?s <urn:triplewire:openAlarm> [] }"))
+    assert len(select(broker, "SELECT ?alarm { ?alarm a <urn:triplewire:Alarm> }")) == 1
+
+
+def test_reload_asks_before_it_moves_the_sensors(reloadable):
+    long_form = {"receive": True, "update": "INSERT DATA { ?id :p 1 }", "types": {"id": ":sensor/{}"}}
+    broker = reloadable(inputs={"a": long_form})
+    assert "urn:x:sensor/" in broker.refuse(inputs={"a": INPUT | {"base": "urn:x:"}})
+    broker.reload(inputs={"a": INPUT})
+    broker.reload(inputs={"a": INPUT | {"sensor": "{id}"}})
+    assert "x-{id}" in broker.refuse(inputs={"a": INPUT | {"sensor": "x-{id}"}})
+    moved = {"inputs": {"a": INPUT | {"sensor": "{id}"}}, "sparql": {"prefixes": {"ex": "urn:x:"}}}
+    assert "urn:x:sensor/" in broker.refuse(**moved)
+    broker.reload("--yes", **moved)
+    post(broker, build_report(0, t=1))
+    assert select(broker, "SELECT ?s { ?s ex:reading [] }") == [("urn:x:sensor/a",)]
+
+
+@pytest.mark.parametrize("key", [["room"], ["room", "kind"]])
+def test_history_with_another_key_is_refused_and_keeps_its_points(reloadable, data, key):
+    history = {"query": "SELECT * { ?room :kind ?kind ; :level ?v }", "key": key, "value": "v"}
+    broker = reloadable(*data, history={"readings": history})
+    update(broker, "INSERT DATA { :a :kind :b ; :level 1 }")
+    [point] = read_values(broker, "readings")
+    assert "history.readings" in broker.refuse("--yes", inputs={"a": RECORDED})
+    assert read_values(broker, "readings") == [point]
