@@ -99,7 +99,7 @@ def check(
     options = {"store.data": data, "security.enabled": "true" if secure else None}
     overrides = build_config_overrides(options, settings)
     if input_name is not None:
-        from .message_trial import try_message
+        from triplewire.clients.commands.message_trial import try_message
 
         return try_message(file, overrides, input_name, topic, key)
     if topic or key:
