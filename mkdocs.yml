@@ -95,6 +95,7 @@ nav:
       - use/spark.md
       - use/device-messages.md
       - use/outputs.md
+      - use/on-call.md
       - use/history-queries.md
       - use/summaries.md
       - use/inference.md

@@ -10,6 +10,7 @@ from triplewire.broker.config import Config, InputConfig, OutputConfig
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.lifecycle import Change, Reason, Status
+from triplewire.broker.model import Query
 from triplewire.broker.replication import forwarded_elements, forwarded_posts
 from triplewire.broker.rights import Scope
 from triplewire.gates.connectors import gate, post_gate
@@ -77,15 +78,20 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
     ) -> dict[str, MessageToUpdateConverter]:
         """Check all connectors, and return the converter of each input."""
         converters = {}
+        queries = {}
         for (_, name), connector in list_configured_connectors(config).items():
             if isinstance(connector, OutputConfig):
                 with problems.collect():
-                    _check_output(config, problems, digests, name, connector)
+                    queries[name] = _check_output(config, problems, digests, name, connector)
                 continue
             with problems.collect():
                 converters[name] = _load_input(config, digests, name, connector)
             with problems.collect():
                 check_source(f"inputs.{name}", connector)
+        if queries and config.alarms:
+            from .pager_checks import describe_pager_mistakes
+
+            problems.warnings += describe_pager_mistakes(config, queries)
         return converters
 
     async def plan(self, sections: dict[str, MessageToUpdateConverter], transition: Transition) -> Change | None:
@@ -146,7 +152,8 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
 
 def _check_output(
     config: Config, problems: ProblemCollector, digests: SectionDigests, name: str, output: OutputConfig
-) -> None:
+) -> Query:
+    """Check an output, and return its query."""
     from triplewire.gates.connectors.outputs.query_variables import QueryVariables
 
     path = f"outputs.{name}"
@@ -159,6 +166,7 @@ def _check_output(
         with problems.collect():
             variables.check_selected(path, {output.key: "key"})
     check_sink(path, output, variables)
+    return query
 
 
 def _load_input(config: Config, digests: SectionDigests, name: str, input_: InputConfig) -> MessageToUpdateConverter:
