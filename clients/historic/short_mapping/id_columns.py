@@ -21,7 +21,7 @@ LABEL_HEADER_REGEX: Final = re.compile(r"name|label|title|nom|nombre|naam|navn|n
 
 _SENSOR_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ "
-    r"_]?id)?|entity_id|host"
+    r"_]?id)?|entity_id|host|dev(?:ice)?[ _]?eui"
     r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
     r"|locatie_code|location|name|series|id)"
 )
@@ -31,7 +31,7 @@ _PLACE_HEADER_REGEX: Final = re.compile(
     r"|(?:sensor|device|location)[ _]?name"
 )
 # `NO` and `ref` can be the headers of readings, but these cannot.
-_PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)|dev ?eui")
+_PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)")
 _RECORD_WORD_REGEX: Final = re.compile(r"\b(?:record|row|message|msg|event|entry|reading|measurement|obs|sample)")
 _IRI_HEADER_REGEX: Final = re.compile(rf"(?:{SENSOR_WORD_PATTERN} ?)?[ui]ri")
 # Other constant codes, such as those of a parameter or a quality, are the same for all sensors.
@@ -57,7 +57,9 @@ class _Rank(IntEnum):
 
 
 _HEADER_REGEX_BY_RANK: Final = {
-    _Rank.SENSOR_ID: re.compile(rf"{SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}|(?:id|code) {SENSOR_WORD_PATTERN}"),
+    _Rank.SENSOR_ID: re.compile(
+        rf"{SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}|(?:id|code) {SENSOR_WORD_PATTERN}|dev ?eui"
+    ),
     _Rank.BARE_ID: re.compile("id"),
     _Rank.OTHER_ID: re.compile(
         rf"(?:.* )?{ID_WORD_PATTERN}|id .*|.*stations?(?:id|nummer)|(?:object|f|g|dev)(?:id|eui)"
@@ -166,7 +168,8 @@ def _find_column_of_sensor_ids(
     if named:
         # Two stations can have one name. An ID that recurs under several names is no substitute for the name.
         finer = [i for i in sensor_ids if _count_distinct(sheet, i) == _count_distinct(sheet, i, named[0])]
-        return max([named[0], *finer], key=lambda index: _count_distinct(sheet, index))
+        # Among equals the ID wins, as in a register.
+        return max([*finer, named[0]], key=lambda index: _count_distinct(sheet, index))
     if sensor_ids:
         return sensor_ids[0]
     key = (*time_indexes, *property_indexes)

@@ -78,3 +78,16 @@ def test_number_far_from_all_readings_gets_a_hint(tmp_path, code, hint):
 def test_draft_of_a_remote_file_asks_for_a_local_sample(capsys):
     assert cli.run(["import", "draft", "s3a://lake/a.csv"]) == 2
     assert "sample" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("column", ["dev_eui", "devEui", "DevEUI", "DEVEUI", "Device EUI", "station_id"])
+@pytest.mark.parametrize("neighbor", ["name", "device_name", "comment"])
+def test_readings_and_register_choose_the_same_id_although_no_times_coincide(tmp_path, column, neighbor):
+    def format_device(number):
+        return f"Probe {number},a84041000181{number:04x}"
+
+    readings = write_table(
+        tmp_path, f"{neighbor},{column},time,level", lambda n: f"{format_device(n % 3)},2024-05-01 08:{n:02},{n}.5"
+    )
+    assert tomllib.loads(draft_mapping(readings).text)["sensor"] == {"column": column}
+    assert draft_register(write_table(tmp_path, f"{neighbor},{column}", format_device)).sensor_columns == (column,)
