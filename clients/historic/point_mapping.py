@@ -70,7 +70,7 @@ def plan_points(mapping: MappingPlan, history: History) -> PointMapping:
     if len(set(keys)) < len(keys):
         raise MappingError(
             f"several [[observation]] tables would fill the same series of the history {history.name}, whose key is "
-            f"{', '.join(history.key)}: keep only the one that belongs there"
+            f"{', '.join(history.key)}: {_advise_separation(history)}"
         )
     return PointMapping(replace(mapping, rules=rules), history.key, history.key_columns)
 
@@ -105,5 +105,16 @@ def _check_key_separates_rows(
             if field.name not in fixed_columns:
                 raise MappingError(
                     f"the key of the history {history.name} has no {variable}, so readings with different values in "
-                    f"{field.name} would be mixed: `keep` only one value, or make `{variable}` a constant"
+                    f"{field.name} would be mixed: {_advise_separation(history)}"
                 )
+
+
+def _advise_separation(history: History) -> str:
+    """Return advice on how to import all readings of a refused mapping, without replacing any by others."""
+    if {"sensor", "property"} <= set(history.key):
+        return "give each table a `property` of its own"
+    return (
+        'import into another history with key = ["sensor", "property"], such as the `history` of an input, or give '
+        f"each series a `{history.key[0]}` of its own. Do not import them one after another under the same key, "
+        "because they would replace each other"
+    )
