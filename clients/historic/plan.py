@@ -143,6 +143,14 @@ class NumberFormat:
 
 
 @dataclass(frozen=True, slots=True)
+class MixedFormat(NumberFormat):
+    """Instruction to read a value as an xsd:double if it is a number, and otherwise as a boolean or a string.
+
+    The booleans are `true` and `false`, in any letter case.
+    """
+
+
+@dataclass(frozen=True, slots=True)
 class TimeFormat:
     r"""Instruction to parse a text as a time and write it as xsd:dateTime in UTC.
 
@@ -189,7 +197,7 @@ ValueFormat: TypeAlias = NumberFormat | TimeFormat | GeometryFormat
 
 def describe_expected_format(value_format: ValueFormat | None) -> str:
     """Return the end of the message for a value that does not match `value_format`."""
-    if isinstance(value_format, NumberFormat):
+    if type(value_format) is NumberFormat:
         separator = "point" if value_format.decimal_separator == "." else repr(value_format.decimal_separator)
         return f"is not a number with a decimal {separator}"
     if isinstance(value_format, GeometryFormat):

@@ -6,7 +6,7 @@ A cell is a string, a JSON value, or a typed Parquet or ORC value.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from functools import reduce
 from operator import or_
 from typing import Final
@@ -19,7 +19,14 @@ from pyspark.sql import types as T
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic import geometries
 from triplewire.clients.historic.geometries import convert_to_wkt
-from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, RowRejectionReason, TimeFormat, ValueFormat
+from triplewire.clients.historic.plan import (
+    GeometryFormat,
+    MixedFormat,
+    NumberFormat,
+    RowRejectionReason,
+    TimeFormat,
+    ValueFormat,
+)
 
 from .number_parsing import (
     FLOAT_DATATYPES,
@@ -83,10 +90,24 @@ class CellToLexicalConverter:
         """
         if isinstance(value_format, GeometryFormat):
             return self._convert_geometry(value, type_, value_format)
+        if isinstance(value_format, MixedFormat):
+            return self._convert_mixed(value, type_, value_format)
         converted = self._convert_scalar(value, type_, value_format)
         if isinstance(value_format, TimeFormat) and self.target_datatype == f"{XSD}date":
             return replace(converted, text=F.substring_index(converted.text, "T", 1))
         return converted
+
+    def _convert_mixed(self, value: Column, type_: T.DataType, value_format: MixedFormat) -> LexicalFormColumns:
+        number_format = NumberFormat(*astuple(value_format))
+        number = replace(self, target_datatype=f"{XSD}double").convert(value, type_, number_format).text
+        natural = self._convert_scalar(value, type_, None)
+        lowercase = F.lower(natural.text)
+        is_boolean = lowercase.isin("true", "false")
+        return LexicalFormColumns(
+            F.coalesce(number, F.when(is_boolean, lowercase), natural.text),
+            F.when(number.isNotNull(), f"{XSD}double").when(is_boolean, f"{XSD}boolean"),
+            natural.rejection_conditions,
+        )
 
     def _convert_geometry(self, value: Column, type_: T.DataType, value_format: GeometryFormat) -> LexicalFormColumns:
         """Convert a geometry in Python, because Spark SQL cannot check nested lists of coordinates."""

@@ -28,6 +28,7 @@ from triplewire.clients.historic.plan import (
     MappingExpression,
     MappingPlan,
     MappingSource,
+    MixedFormat,
     NumberFormat,
     PercentEncoding,
     QuadMappingRule,
@@ -48,6 +49,7 @@ from .terms import (
     escape_literal,
     format_natural_value,
     parse_geometry,
+    parse_mixed_value,
     parse_number,
 )
 from .times import parse_time
@@ -271,6 +273,8 @@ class RowEvaluator:
             try:
                 if value_format is None:
                     texts.append(format_natural_value(value))
+                elif isinstance(value_format, MixedFormat):
+                    texts.append(parse_mixed_value(value, value_format))
                 elif isinstance(value_format, NumberFormat):
                     texts.append(parse_number(value, value_format, datatype))
                 elif isinstance(value_format, GeometryFormat):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from contextlib import suppress
 from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import lru_cache
 from typing import Self
@@ -12,7 +13,13 @@ from urllib.parse import quote
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.geometries import convert_to_wkt
-from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, PercentEncoding, RowRejectionReason
+from triplewire.clients.historic.plan import (
+    GeometryFormat,
+    MixedFormat,
+    NumberFormat,
+    PercentEncoding,
+    RowRejectionReason,
+)
 
 SPACE = " \t\r\n"
 _ESCAPED_CHARACTER_REGEX = re.compile(r'[\x00-\x1f"\\\x7f\ufffe\uffff]')
@@ -116,6 +123,16 @@ def parse_number(value: object, number_format: NumberFormat, datatype: str | Non
     if kind == f"{XSD}decimal":
         return _parse_decimal(text, r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)"), kind
     return _parse_decimal(text, r"[+-]?[0-9]+(\.0*)?"), kind
+
+
+def parse_mixed_value(value: object, mixed_format: MixedFormat) -> tuple[str, str | None]:
+    """Parse a value as a number, a boolean or a string, and return its canonical form and datatype."""
+    with suppress(RowRejected):
+        return parse_number(value, mixed_format, f"{XSD}double")
+    text, _ = format_natural_value(value)
+    if text.lower() in ("true", "false"):
+        return text.lower(), f"{XSD}boolean"
+    return text, None
 
 
 def _multiply(text: str, factor: str) -> str:

@@ -102,7 +102,7 @@ def _split_name_and_unit(name: str) -> tuple[str, str]:
     for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", UNAMBIGUOUS_UNIT_SYMBOLS)):
         label, _, symbol = bare_name.rpartition(separator)
         if label and symbol in symbols:
-            return label, symbol
+            return label.rstrip(" ,;:"), symbol
     match = _UNIT_IN_COLUMN_NAME_REGEX.match(bare_name)
     if match is None:
         return bare_name, ""

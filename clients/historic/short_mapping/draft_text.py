@@ -33,10 +33,14 @@ def mark_guess(line: str, reason: str) -> str:
 def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int]) -> str:
     """Return the TOML value that names a sensor or a property after one or more columns."""
     names = [sheet.column_names[index] for index in indexes]
-    if len(names) == 1:
-        key = "iri" if has_iris(sheet.distinct_column_cells(indexes[0])) else "column"
-        return f"{{ {key} = {to_toml_string(names[0])} }}"
-    return f"{{ template = {to_toml_string('/'.join([kind, *map(format_placeholder, names)]))} }}"
+    if len(names) > 1:
+        return f"{{ template = {to_toml_string('/'.join([kind, *map(format_placeholder, names)]))} }}"
+    if has_iris(sheet.distinct_column_cells(indexes[0])):
+        return f"{{ iri = {to_toml_string(names[0])} }}"
+    if kind == "property":
+        # Inputs and the drafts of wide files append the name directly to the base, and `column` would not.
+        return f"{{ template = {to_toml_string(format_placeholder(names[0]))} }}"
+    return f"{{ column = {to_toml_string(names[0])} }}"
 
 
 def format_placeholder(column_name: str) -> str:

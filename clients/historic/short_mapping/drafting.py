@@ -44,6 +44,7 @@ from .roles import (
     ColumnRoles,
     find_extreme_codes,
     find_missing_value_markers,
+    find_states,
     find_unit_suffix,
     guess_missing_value_code,
     is_missing_value_marker,
@@ -405,10 +406,9 @@ def _draft_observation_section(
     labeled_sheet = sheet.with_plain_names()
     unit = find_column_unit(labeled_sheet, index)
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
-    slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (unit.label, name, f"column {index + 1}")]
-    slug = next(slug for slug in slugs if slug and slug not in used_properties)
-    used_properties.add(slug)
-    property_value = to_toml_string(slug)
+    quantity = next(text for text in (unit.label, name, f"column {index + 1}") if text and text not in used_properties)
+    used_properties.add(quantity)
+    property_value = to_toml_string(encode_template_value(quantity, PercentEncoding.IRI))  # as an input spells it
     if roles.property_columns:
         property_value = mark_guess(
             format_name_from_columns("property", sheet, roles.property_columns), "the column says what was measured"
@@ -421,8 +421,12 @@ def _draft_observation_section(
             _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),
         ),
     ]
-    if index in roles.text_value_columns:
-        return [*lines, _draft_text_datatype(sheet.distinct_column_cells(index))]
+    cells = sheet.distinct_column_cells(index)
+    if states := find_states(sheet, index, roles.property_columns):
+        lines.append(mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too"))
+        cells = [cell for cell in cells if cell not in states]
+    elif index in roles.text_value_columns:
+        return [*lines, _draft_text_datatype(cells)]
     lines += _quote_legend(sheet, name)
     if suffix:
         lines.append(f"suffix = {to_toml_string(suffix)}")
@@ -433,7 +437,7 @@ def _draft_observation_section(
         lines += _draft_unit_column_setting(sheet, unit_index, index)
     else:
         lines += _draft_constant_unit(labeled_sheet.column_names[index], unit, roles)
-    numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
+    numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in cells]
     return lines + draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
 
 
@@ -441,6 +445,8 @@ def _draft_text_datatype(cells: Sequence[str]) -> str:
     values = [cell for cell in cells if not is_missing_value_marker(cell)]
     if set(values) <= {"true", "false"}:
         return 'datatype = "boolean"'
+    if set(map(str.lower, values)) <= {"true", "false"}:
+        return 'datatype = "mixed"'  # `boolean` would keep the spelling, and `True` is not an xsd:boolean.
     example = next(cell for cell in values if not NUMBER_REGEX.fullmatch(cell))
     return mark_guess('datatype = "string"', f"most values are not numbers, such as {example!r:.60}")
 

@@ -18,6 +18,7 @@ from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     LookupTableExpression,
+    MixedFormat,
     NumberFormat,
     QuadMappingRule,
     SourceFieldReference,
@@ -26,6 +27,7 @@ from triplewire.clients.historic.plan import (
     TermType,
     TimeFormat,
     constant_iri_term_map,
+    list_field_references,
 )
 from triplewire.clients.historic.references import parse_template
 from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_VALUE_MARKERS
@@ -156,6 +158,7 @@ def _parse_observation_section(
         constant_iri_term_map(RDF + "type"),
         constant_iri_term_map(SOSA + "Observation"),
         shared.target_graph_map,
+        skip_if_null_fields=() if is_required else (value,),
     )
     rules = [
         rule,
@@ -184,8 +187,7 @@ def _parse_observation_section(
         *_build_qudt_quantity_rules(rule, result, unit, shared, key),
         *(_build_phenomenon_time_rules(rule, shared) if shared.emits_sosa_phenomenon_time else ()),
     ]
-    preconditions = () if is_required else (value,)
-    return [replace(entry, skip_if_null_fields=preconditions) for entry in rules], key
+    return rules, key
 
 
 def _property_iri_path_parts(table: ConfigTable, property_: ResourceIriSpec) -> IriPathParts:
@@ -221,6 +223,13 @@ def _build_qudt_quantity_rules(
     """
     if unit is None:
         return
+    if isinstance(result.value_format, MixedFormat):
+        # The rows with texts have no unit, which must not reject them.
+        unit_fields = [
+            replace(field, missing_value_markers=DEFAULT_MISSING_VALUE_MARKERS)
+            for field in list_field_references(unit.iri_expression)
+        ]
+        rule = replace(rule, skip_if_null_fields=(*rule.skip_if_null_fields, *unit_fields))
     node = _build_iri_with_timestamp("result/", key, shared)
     yield replace(rule, predicate=constant_iri_term_map(SOSA + "hasResult"), object=node)
     rule = replace(rule, subject=node)
@@ -349,11 +358,11 @@ def _is_valid_scale_factor(value: Any) -> bool:
 
 
 def parse_value_format(table: ConfigTable, datatype: str = "") -> tuple[str | None, NumberFormat | None]:
-    """Return the datatype of a value column and, for a numeric datatype, its number format.
+    """Return the datatype of a value column and, if it can have numbers, their format.
 
     Other values are not parsed. `datatype` replaces the table's key of that name.
     """
-    name = datatype or table.get_choice("datatype", VALUE_DATATYPES, "double")
+    name = datatype or table.get_choice("datatype", (*VALUE_DATATYPES, "mixed"), "double")
     decimal = table.get_string("decimal", ".")
     grouping = table.get_string("grouping")
     for key, text in (("decimal", decimal), ("grouping", grouping or " ")):
@@ -367,6 +376,8 @@ def parse_value_format(table: ConfigTable, datatype: str = "") -> tuple[str | No
             "factor", f"must be a nonzero number, and applies only to numeric values; got {factor!r}"
         )
         factor = None
+    if name == "mixed":
+        return None, MixedFormat(decimal, grouping, suffix=table.get_string("suffix"))
     if name in _NUMERIC_DATATYPES:
         return XSD + name, NumberFormat(
             decimal,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -27,7 +27,7 @@ from .id_columns import (
 from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
 _PROPERTY_HEADER_REGEX: Final = re.compile(
-    r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
+    r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric|quantity"
     r"|.*pollutant|register|grootheid_omschrijving)"
 )
 _UNIT_HEADER_REGEX: Final = re.compile(
@@ -225,6 +225,20 @@ def _has_mostly_text(sheet: CsvSample, index: int) -> bool:
     cells = [cell for cell in sheet.filled_column_cells(index) if not is_missing_value_marker(cell)]
     text_count = sum(not NUMBER_REGEX.fullmatch(split_unit_suffix(cell)[0]) for cell in cells)
     return 2 * text_count > len(cells)
+
+
+def find_states(sheet: CsvSample, value_index: int, property_indexes: Sequence[int]) -> set[str]:
+    """Return the values of those properties that never have a number, in a file whose rows name their property."""
+    if not property_indexes:
+        return set()
+    cells_by_property: defaultdict[tuple[str, ...], set[str]] = defaultdict(set)
+    for row in sheet.all_rows:
+        cells_by_property[tuple(row[index].strip() for index in property_indexes)].add(row[value_index].strip())
+    states: set[str] = set()
+    for cells in cells_by_property.values():
+        if not any(NUMBER_REGEX.fullmatch(split_unit_suffix(cell)[0]) for cell in cells):
+            states.update(cell for cell in cells if not is_missing_value_marker(cell))
+    return states
 
 
 def _find_influxdb_tags(sheet: CsvSample) -> tuple[int, ...]:

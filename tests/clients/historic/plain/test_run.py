@@ -26,6 +26,7 @@ observation = [
   { property = "temperature", value = "t", unit = "°C", nulls = ["-999"] },
   { property = "dewPoint", value = "d", unit = "°C" },
   { property = "note", value = "note", datatype = "string" },
+  { property = "state", value = "state", datatype = "mixed", unit = { column = "unit" } },
 ]
 """
 SOURCE_BY_FORMAT = {name: f'format = "{name}"' for name in ("csv", "jsonl", "parquet")} | {
@@ -53,6 +54,8 @@ def generate_rows(rng):
             "t": choose_number(),
             "d": choose_number(),
             "note": note,
+            "state": rng.choice([choose_number(), note, "True", "false"]),
+            "unit": rng.choice([None, "-", "V", "cubit"]),
             "flag": flag,
             "unused": 1,
         }

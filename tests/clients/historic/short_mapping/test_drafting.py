@@ -64,7 +64,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
         ),
         (
             INFLUX_FILE,
-            ['sensor = { column = "host" }', 'property = { column = "_field" }', 'value = "_value"'],
+            ['sensor = { column = "host" }', 'property = { template = "{_field}" }', 'value = "_value"'],
         ),
         ("t,v\n1711852200000,1\n1711852800000,2\n", ['formats = ["epoch_ms"]']),
         ("t,v\n03/04/2024,1\n04/04/2024,2\n05/04/2024,2\n", ['formats = ["dd/MM/yyyy"]']),

@@ -62,8 +62,8 @@ FILES_BY_PRODUCER = {
         '"-75.67","45.32","OTTAWA","6106001","2024-01-01 00:00","2024","01","01","00:00","-1.2","","100.91","","NA"\n'
         '"-75.67","45.32","OTTAWA","6106001","2024-01-01 01:00","2024","01","01","01:00","","M","100.95","","Snow"\n',
         [
-            ("OTTAWA", "Stn-Press", NEW_YEAR, 100.91, "KiloPA"),
-            ("OTTAWA", "Stn-Press", "2024-01-01T01:00:00Z", 100.95, "KiloPA"),
+            ("OTTAWA", "Stn%20Press", NEW_YEAR, 100.91, "KiloPA"),
+            ("OTTAWA", "Stn%20Press", "2024-01-01T01:00:00Z", 100.95, "KiloPA"),
             ("OTTAWA", "Temp", NEW_YEAR, -1.2, "DEG_C"),
         ],
     ),
@@ -93,12 +93,12 @@ FILES_BY_PRODUCER = {
     "Meteostat, without a header": (
         "2024-01-01,0,7.6,91\n2024-01-01,1,7.4,92\n2024-01-01,2,7.1,92\n",
         [
-            ("data", "column-3", NEW_YEAR, 7.6, ""),
-            ("data", "column-3", "2024-01-01T01:00:00Z", 7.4, ""),
-            ("data", "column-3", "2024-01-01T02:00:00Z", 7.1, ""),
-            ("data", "column-4", NEW_YEAR, 91, ""),
-            ("data", "column-4", "2024-01-01T01:00:00Z", 92, ""),
-            ("data", "column-4", "2024-01-01T02:00:00Z", 92, ""),
+            ("data", "column%203", NEW_YEAR, 7.6, ""),
+            ("data", "column%203", "2024-01-01T01:00:00Z", 7.4, ""),
+            ("data", "column%203", "2024-01-01T02:00:00Z", 7.1, ""),
+            ("data", "column%204", NEW_YEAR, 91, ""),
+            ("data", "column%204", "2024-01-01T01:00:00Z", 92, ""),
+            ("data", "column%204", "2024-01-01T02:00:00Z", 92, ""),
         ],
     ),
     "PVGIS": (
@@ -124,7 +124,7 @@ FILES_BY_PRODUCER = {
             '"Date","Simple Date","Outdoor Temperature (\u00b0F)"\n"2024-01-01T00:05:00-05:00","2024-01-01 '
             '00:05:00","34.2"\n'
         ),
-        [("data", "Outdoor-Temperature", "2024-01-01T05:05:00Z", 34.2, "DEG_F")],
+        [("data", "Outdoor%20Temperature", "2024-01-01T05:05:00Z", 34.2, "DEG_F")],
     ),
     "Netatmo": (
         'Name;Long;Lat;ModuleName;ModuleType\r\n"Home";"8.1";"50.1";"Indoor";"Indoor"\r\n'
@@ -191,7 +191,7 @@ FILES_BY_PRODUCER = {
         "dd.MM.yyyy HH:mm:ss;kWh;kW\r\n13.05.2024 12:00:00;1234,567;3,210\r\n",
         [
             ("data", "Power", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
-            ("data", "Total-yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
+            ("data", "Total%20yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
         ],
     ),
     "Fronius Solar.web": (
@@ -279,7 +279,7 @@ FILES_BY_PRODUCER = {
     ),
     "SMHI, without its header": (
         "2023-12-31,18:00:00,1\n2024-01-01,00:00:00,-0.5\n",
-        [("data", "column-3", "2023-12-31T18:00:00Z", 1, ""), ("data", "column-3", NEW_YEAR, -0.5, "")],
+        [("data", "column%203", "2023-12-31T18:00:00Z", 1, ""), ("data", "column%203", NEW_YEAR, -0.5, "")],
     ),
     "Bureau of Meteorology": (
         "Product,Bureau station number,Year,Month,Day,Rain (millimetres),Quality\n"
@@ -297,7 +297,7 @@ FILES_BY_PRODUCER = {
     ),
     "US Climate Reference Network, aligned": (
         "20231231 2350 -9999.0 C\n20231231 2355 -9999.0 C\n20240101 0000     2.5 C\n",
-        [("data", "column-3", NEW_YEAR, 2.5, "")],
+        [("data", "column%203", NEW_YEAR, 2.5, "")],
     ),
     "air quality, points in the clock and -200": (
         "Date,Time,CO,NO2,,\n31/12/2023,23.00.00,-200,-200,,\n01/01/2024,00.00.00,1.5,80,,\n",
@@ -326,7 +326,7 @@ FILES_BY_PRODUCER = {
     ),
     "TOMST": (
         "0;2023.12.31 23:30;\n1;2023.12.31 23:45;\n2;2024.01.01 00:00;4.125\n",
-        [("data", "column-3", NEW_YEAR, 4.125, "")],
+        [("data", "column%203", NEW_YEAR, 4.125, "")],
     ),
     "PME miniDOT": (
         "1000-000001\nREV: 1.0\nTime (sec),  T (deg C)\n1704067200, +8.250\n",

@@ -70,7 +70,7 @@ DOCUMENTS = {
                 "wind": {"unit": "m/s", "value": None},
             }
         ],
-        [("a", "air", T1, 21.5, "DEG_C"), ("a", "flow", T1, 4.5, ""), ("a", "it-s-2.5", T1, 40, "PERCENT")],
+        [("a", "air", T1, 21.5, "DEG_C"), ("a", "flow", T1, 4.5, ""), ("a", "it%27s%202.5", T1, 40, "PERCENT")],
     ),
     "one property in each row": (
         [{"time": T1, "type": name, "value": "1.25"} for name in "pq"],
