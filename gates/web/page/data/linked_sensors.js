@@ -155,15 +155,15 @@ class SensorCard {
   listValues() {
     const rows = this.properties.rows();
     const unit = findOwnUnit(rows);
-    const numbers = findOwnValues(rows);
+    const ownValues = findOwnValues(rows);
     const mainValues = rows
       .filter(({ property, value }) => value.type === "literal" && isValueProperty(property.value))
-      .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: numbers[0]?.time }));
+      .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: ownValues[0]?.time }));
     const readings = describeSeries(this.series ?? [], unit)
       .map((series, index) => ({ name: series.name, unit: series.unit, ...this.readings[index]?.rows()[0] }))
       .filter(({ value }) => value);
     const values = [mainValues, readings].find(list => list.length > 0);
-    if (!values) return numbers;
+    if (!values) return ownValues;
     return values.length === 1 ? [{ ...values[0], name: "" }] : values;
   }
 

@@ -6,6 +6,7 @@ import { pinToDashboard } from "../dashboards/pin_dialog.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
 import { ALL_TIME, TIME_RANGES } from "../history/time_ranges.js";
+import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { createProblemNotice } from "../results/results_status.js";
 import { segmentedControl } from "../ui/controls.js";
@@ -17,7 +18,10 @@ const DISCOVERY_INTERVAL_MS = 10_000;
 
 /** Section with a card for each history of a resource. A card appears when the resource gets its first point. */
 export class RecordedHistories {
-  /** @param callbacks `getResourceName()` returns the resource's label. `onChange()` is called after each search. */
+  /**
+   * @param callbacks `getResourceName()` returns the resource's label. `onChange()` is called after each search, and
+   *   when the user chooses a series.
+   */
   constructor(iri, { getResourceName, onChange }) {
     Object.assign(this, { iri, getResourceName, onChange });
     this.cardsByName = new Map();
@@ -49,15 +53,21 @@ export class RecordedHistories {
 
   addCard(name) {
     const card = new HistoryCard(name, this.iri, this.getResourceName);
+    card.keySelect.addEventListener("change", this.onChange);
     this.cardsByName.set(name, card);
     this.element.append(card.element);
     this.element.hidden = false;
   }
 
-  /** Show the resource's own unit, unless the resource has several series, which may measure different things. */
-  setUnit(unit) {
-    const cards = [...this.cardsByName.values()];
-    for (const { display } of cards) display.setUnit(cards.length === 1 && cards[0].choices.length === 1 ? unit : "");
+  /**
+   * Give each chart the unit of the series in the dataset that its key names. The resource's own unit applies only to
+   * a single key, because several may measure different things.
+   */
+  setUnits(ownUnit, allSeries) {
+    for (const card of this.cardsByName.values()) {
+      const unit = card.findSeries(allSeries)?.unit ?? (this.seriesCount === 1 ? ownUnit : undefined);
+      card.display.setUnit(termText(unit));
+    }
   }
 
   destroy() {
@@ -122,6 +132,15 @@ class HistoryCard {
     const keys = [...new Set(rows.flatMap(Object.keys))];
     const names = nameRows(rows, { keys }, this.display.textOf);
     this.choices.forEach(({ option }, index) => setText(option, names[index].name || this.getResourceName()));
+  }
+
+  /** Return the one series that shares a term, such as the property, with the selected key, or else undefined. */
+  findSeries(allSeries) {
+    const terms = Object.values(this.choices[this.keySelect.selectedIndex].row).map(serializeTerm);
+    const matches = allSeries.filter(({ dimensions }) =>
+      dimensions.some(({ term }) => term && terms.includes(serializeTerm(term))),
+    );
+    return matches.length === 1 ? matches[0] : undefined;
   }
 
   selectKey() {

@@ -98,7 +98,7 @@ export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
  */
 export function buildSeriesQuery(
   title,
-  { link, valuePath, timePath, dimensions, unit, hasDates },
+  { link, valuePath, timePath, dimensions, unit, hasDates, allowsText },
   { limit = MAX_POINTS, duration, bucket } = {},
 ) {
   const writer = new QueryWriter();
@@ -115,7 +115,7 @@ export function buildSeriesQuery(
           `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`,
       ),
     ]),
-    `FILTER(isNumeric(${value}))`,
+    `FILTER(${allowsText && limit === 1 ? "isLiteral" : "isNumeric"}(${value}))`, // a chart needs numbers
     duration &&
       `FILTER(${hasDates ? `${xsd("dateTime")}(${time})` : time} > NOW() - "${duration}"^^${xsd("duration")})`,
     bucket &&

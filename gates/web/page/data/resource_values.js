@@ -1,4 +1,4 @@
-// The present values of a sensor: its own numbers, and the latest reading of each of its series.
+// The present values of a sensor: its own, and the latest reading of each of its series.
 
 import { patchChildren } from "../charts/patch.js";
 import { queryParameters } from "../query/query_route.js";
@@ -7,11 +7,11 @@ import { termText } from "../rdf/term_view.js";
 import { termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { el } from "../ui/dom.js";
-import { formatDateTime } from "../ui/format.js";
+import { formatDateTime, limitText } from "../ui/format.js";
 import { icon, iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
-import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
+import { MAX_SERIES, isTimeRow, isUnitRow, isValueRow } from "./series_discovery.js";
 import { SteadyDecimals } from "./steady_decimals.js";
 
 // The local names of a time that says when the resource's values were measured. Any other time, such as the start of an
@@ -22,6 +22,7 @@ const VALUE_TIME_NAME =
 // A reading and the value that repeats it arrive in separate notifications.
 const MAX_REPEAT_DELAY_MS = 2000;
 
+const toComparable = term => termToNumber(term) ?? term.value;
 const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.property.value.replace(/^.*[#/:]/, ""));
 
 /** Give the time of the reading that a value repeats. Today's date is left out. */
@@ -48,7 +49,7 @@ export class ResourceValues {
     this.getName = getName;
     this.resultsByQuery = new Map();
     this.decimals = new SteadyDecimals();
-    this.repeatingProperties = null; // those that have had the number of the latest reading since the page was opened
+    this.repeatingProperties = null; // those that have had the value of the latest reading since the page was opened
     const click = ({ target }) => {
       const row = this.findEditableRow(target.closest("button")?.dataset.property);
       if (row) properties.edit(row);
@@ -62,7 +63,7 @@ export class ResourceValues {
     return rows.length === 1 ? rows[0] : null;
   }
 
-  /** Show the numbers among the rows of the resource's properties, and subscribe to the latest reading of each series. */
+  /** Show the values among the rows of the resource's properties, and subscribe to the latest reading of each series. */
   show(rows, allSeries) {
     this.rows = rows;
     this.ownValues = findOwnValues(rows);
@@ -124,7 +125,7 @@ export class ResourceValues {
     const equalProperties = this.ownValues
       .filter(
         ({ name, value }) =>
-          termToNumber(value) === termToNumber(reading.value) && [name, ""].includes(reading.series.name),
+          toComparable(value) === toComparable(reading.value) && [name, ""].includes(reading.series.name),
       )
       .map(({ property }) => property);
     this.repeatingProperties ??= equalProperties;
@@ -144,7 +145,8 @@ export class ResourceValues {
   renderCard({ name, value, unit, time, note, error, series, property }) {
     const title = `${this.getName()}: ${name}`;
     const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
-    const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
+    const isNumber = termToNumber(value) !== null;
+    const href = routeHref("query", queryParameters({ sparql, isLive: true, view: isNumber ? "number" : "table" }));
     const attributes = { class: "quiet needs-update", "data-property": property }; // the list handles the click
     const text = this.decimals.format(property ?? name, value);
     const changeButton = this.findEditableRow(property) && iconButton("Pencil", `Change ${name}`, null, attributes);
@@ -158,7 +160,13 @@ export class ResourceValues {
         el("a", { class: "button quiet", href, "aria-label": "Pin or notify", title: "Pin or notify" }, icon("Pin")),
         changeButton,
       ),
-      el("dd", {}, el("strong", {}, text), ` ${termText(unit)} `, el("small", {}, error || note || termText(time))),
+      el(
+        "dd",
+        {},
+        el("strong", { class: isNumber ? "" : "is-text" }, limitText(text)),
+        ` ${termText(unit)} `,
+        el("small", {}, error || note || termText(time)),
+      ),
     );
   }
 
@@ -168,16 +176,16 @@ export class ResourceValues {
   }
 }
 
-/** Return a resource's own numbers. Among several numbers, the unit belongs only to the one that is called a value. */
+/** Return a resource's own values. Among several, the unit belongs only to the one that is called a value. */
 export function findOwnValues(rows) {
-  const numbers = [...Map.groupBy(rows.filter(isNumberRow), ({ property }) => property.value).values()]
+  const valueRows = [...Map.groupBy(rows.filter(isValueRow), ({ property }) => property.value).values()]
     .filter(column => column.every(({ value }) => value.value === column[0].value.value))
     .map(([row]) => row);
   const [time] = rows
     .filter(isValueTimeRow)
     .map(({ value }) => value)
     .sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
-  return numbers.slice(0, MAX_SERIES).map(({ property, value }) => {
+  return valueRows.slice(0, MAX_SERIES).map(({ property, value }) => {
     const isMain = /(value|result|reading)$/i.test(property.value);
     return {
       property: property.value,
@@ -185,7 +193,7 @@ export function findOwnValues(rows) {
       value,
       time,
       isMain,
-      unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined,
+      unit: isMain || valueRows.length === 1 ? findOwnUnit(rows) : undefined,
     };
   });
 }

@@ -9,7 +9,7 @@ import { ConnectionError } from "../api/connection_error.js";
 import { requestLabel } from "../rdf/labels.js";
 import { isValidIri } from "../rdf/prefixes.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
-import { shortName, termText } from "../rdf/term_view.js";
+import { shortName } from "../rdf/term_view.js";
 import { createStateBadge } from "../results/results_status.js";
 import { throttle } from "../ui/batching.js";
 import { copyButton } from "../ui/clipboard.js";
@@ -240,9 +240,9 @@ export class ResourceView {
     const isSensor = classes.some(isSensorClass) || allSeries.length > 0 || this.recordedHistories.seriesCount > 0;
     this.values.show(isSensor ? rows : [], allSeries);
     this.place.show(rows);
-    this.offerObservations(allSeries.filter(({ count }) => count > 1));
+    this.offerObservations(allSeries.filter(({ count, hasNumbers }) => count > 1 && hasNumbers));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
-    this.recordedHistories.setUnit(termText(findOwnUnit(rows)));
+    this.recordedHistories.setUnits(findOwnUnit(rows), allSeries);
     this.diagram.show(
       this.iri,
       rows.filter(row => !inferredTypeRows.has(row)),

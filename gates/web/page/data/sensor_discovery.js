@@ -104,12 +104,14 @@ async function selectSensors(iris, knownIris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
+  // An input writes this link, in the namespace of its `base`.
+  const readingPattern = `?sensor ?property ?reading FILTER(isIRI(?reading) && ${matches("?property", /[#/:]reading$/)})`;
   const numberPattern = `?sensor ?property ?value
     FILTER(isNumeric(?value) && !${matches("?property", COORDINATE_PROPERTY)})`;
   const rows = await selectRows(
     `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings ?isSetpoint ?isCertain {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
-      BIND(${exists(`?sensor ${READING_PATH} ?reading`)} AS ?hasReadings)
+      BIND(${exists(`?sensor ${READING_PATH} ?reading`)} || ${exists(readingPattern)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
       BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
       BIND(${exists(numberPattern)} AS ?hasNumber)

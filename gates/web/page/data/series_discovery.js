@@ -1,11 +1,14 @@
 // Discovery of a resource's time series from the shape of its readings.
 //
-// A reading is a node that is linked to the resource in either direction, and has a time and a number. One of them may
+// A reading is a node that is linked to the resource in either direction, and has a time and a value. One of them may
 // be a step further away, as with sosa:hasResult. For each link, a sample of the nodes shows which property paths lead
-// to the time and the numbers, and which are dimensions: values that many readings share, such as the observed property
-// or the unit. Each number, with each combination of dimensions, is one series:
+// to the time and the values, and which are dimensions: terms that many readings share, such as the observed property
+// or the unit. Each value, with each combination of dimensions, is one series:
 //
-//   { key, link, nameIri, timePath, valuePath, dimensions: [{ path, term, isUnit }], unit, hasDates, count, spanMs }
+//   { key, link, nameIri, timePath, valuePath, dimensions: [{ path, term, isUnit }], unit, hasDates, allowsText,
+//     count, hasNumbers, spanMs }
+//
+// Any number is a value. A text or a boolean is one only if its property is named so, because it could be a remark.
 //
 // The shape alone does not make a node a reading, because an invoice or a file also has a time and a number. Its class,
 // its link or its properties must say that it is an observation. Only a sensor's readings can be in any vocabulary. The
@@ -18,8 +21,9 @@ import { termText } from "../rdf/term_view.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { unitSymbol } from "../rdf/units.js";
 import { inGraphsOf, linkPattern, pathPattern } from "./resource_queries.js";
+import { isValueProperty } from "./sensor_discovery.js";
 
-export const MAX_SERIES = 12;
+export const MAX_SERIES = 50;
 const MAX_LINKS = 30;
 const SAMPLE_NODES = 50;
 const MAX_SAMPLE_ROWS = 2000;
@@ -40,6 +44,10 @@ export const isNumberRow = ({ property, value }) =>
   termToNumber(value) !== null && !COORDINATE_PROPERTY.test(property.value);
 export const isTimeRow = ({ property, value }) =>
   termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value.split(/[#/]/).at(-1));
+
+const isValuePath = path => path.every(iri => isValueProperty(iri) || /result$/i.test(iri));
+export const isValueRow = row =>
+  isNumberRow(row) || (row.value.type === "literal" && isValuePath(row.path ?? [row.property.value]));
 
 /** Fetch the series behind the links of a resource, in a stable order. `isSensor` says that the resource is a sensor. */
 export async function discoverSeries(links, isSensor, signal) {
@@ -88,7 +96,7 @@ function leadsToReadings(link, rows, isSensor) {
   return isSensor && !hasProperty(LABEL_PROPERTY) && rows.some(row => isTimeRow(row) || isNumberRow(row));
 }
 
-/** Fetch a { valuePath, timeRow, dimensionRows } for each number that the readings of a link have. */
+/** Fetch a { valuePath, timeRow, dimensionRows } for each value that the readings of a link have. */
 async function fetchShapes(link, isSensor, signal) {
   const rows = await fetchSample(link, null, signal);
   if (!leadsToReadings(link, rows, isSensor)) return [];
@@ -96,14 +104,14 @@ async function fetchShapes(link, isSensor, signal) {
   const dimensionRows = columns.filter(isDimension).map(([row]) => row);
   const hasOwn = (reading, test) => rows.some(row => row.reading.value === reading.value && test(row));
   for (const [{ reading, property, value }] of columns.filter(column => !isDimension(column))) {
-    if (value.type === "literal" || (hasOwn(reading, isTimeRow) && hasOwn(reading, isNumberRow))) continue;
+    if (value.type === "literal" || (hasOwn(reading, isTimeRow) && hasOwn(reading, isValueRow))) continue;
     const nestedRows = await fetchSample(link, property.value, signal);
     columns.push(...groupByPath(nestedRows));
   }
   const firstRows = test => columns.filter(column => column.some(test)).map(column => column.find(test));
   const [timeRow] = columns.map(column => column.filter(isTimeRow)).sort((a, b) => b.length - a.length)[0] ?? [];
   if (!timeRow) return [];
-  return firstRows(isNumberRow)
+  return firstRows(isValueRow)
     .slice(0, MAX_SERIES + 1)
     .map(({ path }) => ({
       valuePath: path,
@@ -134,17 +142,22 @@ function isDimension(column) {
 async function fetchSeries(link, { valuePath, timeRow, dimensionRows }, signal) {
   const writer = new QueryWriter();
   const variables = dimensionRows.map((_, index) => `?dimension${index}`);
+  const allowsText = isValuePath(valuePath);
   const patterns = inGraphsOf(link, [
     linkPattern(writer, link),
     pathPattern(writer, timeRow.path, "?time"),
     pathPattern(writer, valuePath, "?value"),
-    "FILTER(isNumeric(?value))",
+    `FILTER(${allowsText ? "isLiteral" : "isNumeric"}(?value))`,
     ...dimensionRows.map(({ path }, index) => `OPTIONAL { ${pathPattern(writer, path, variables[index])} }`),
   ]);
   const rows = await selectRows(
     writer.select(
       "Series",
-      [...variables, "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)"],
+      [
+        ...variables,
+        "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)",
+        "(SUM(IF(isNumeric(?value), 1, 0)) AS ?numbers)",
+      ],
       patterns,
       variables.length
         ? [`GROUP BY ${variables.join(" ")} ORDER BY ${variables.join(" ")} LIMIT ${MAX_SERIES + 1}`]
@@ -172,7 +185,9 @@ async function fetchSeries(link, { valuePath, timeRow, dimensionRows }, signal) 
       dimensions,
       unit: dimensions.find(({ isUnit, term }) => isUnit && term)?.term,
       hasDates: !timeRow.value.value.includes("T"),
+      allowsText,
       count: Number(row.count.value),
+      hasNumbers: Number(row.numbers.value) > 0,
       spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
     };
   });

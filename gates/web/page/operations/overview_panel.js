@@ -1,4 +1,4 @@
-// The overview of Operations: alerts, key figures, charts, connectors, triggers, validation and the last reload.
+// The overview of Operations: alerts, key figures, connectors, triggers, charts, validation and the last reload.
 
 import { el } from "../ui/dom.js";
 import { createAlertSummary } from "./alert_summary.js";
@@ -38,8 +38,8 @@ export function createOverviewPanel() {
       { class: "stack" },
       alertSummary.element,
       el("dl", { class: "cards" }, ...figures),
-      el("div", { class: "columns" }, throughputChart.element, latencyChart.element),
       integrationTable.element,
+      el("div", { class: "columns" }, throughputChart.element, latencyChart.element),
       validationSummary.element,
       reloadSummary.element,
     ),

@@ -1,0 +1,121 @@
+"""The page of a device shows the latest reading of each of its quantities."""
+
+from __future__ import annotations
+
+import json
+import re
+from urllib.parse import quote
+
+import pytest
+from browser.actions import post_update, select_tab
+from browser.audit import audit_on_desktop_and_phone
+from browser.test_resource import assert_incremental
+from browser.test_station_page import open_station
+from playwright.sync_api import expect
+from support.running import RunningBroker
+
+pytestmark = pytest.mark.slow
+SETTINGS = """
+[sparql.prefixes]
+ex = "http://example.org/"
+sensor = "http://example.org/sensor/"
+wgs = "http://www.w3.org/2003/01/geo/wgs84_pos#"
+
+[history.readings]
+query = "SELECT * { ?sensor ex:reading ?r . ?r ex:property ?property ; ex:value ?value ; ex:time ?time }"
+key = ["sensor", "property"]
+value = "value"
+time = "time"
+
+[history.own_values]
+query = "SELECT * { ?sensor a ex:Door ; ex:value ?value }"
+key = "sensor"
+value = "value"
+"""
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("devices")
+    (folder / "broker.toml").write_text(SETTINGS, encoding="utf-8")
+    running = RunningBroker.start(f"--config={folder}/broker.toml", f"--data={folder}/data", memory=False)
+    yield running
+    assert running.stop() == 0
+
+
+def report(broker, device, values):
+    for name, value in values.items():
+        reading = f"<http://example.org/sensor/{device}/{quote(name)}>"
+        unit = "; ex:unit '°C'" if name == "temperature" else ""
+        post_update(
+            broker,
+            f"""DELETE WHERE {{ {reading} ?p ?o }} ; INSERT {{ sensor:{device} ex:reading {reading} .
+            {reading} ex:property ex:{quote(name)} ; ex:value {json.dumps(value)} ; ex:time ?now {unit}
+            }} WHERE {{ BIND(NOW() AS ?now) }}""",
+        )
+
+
+def card_values(page):
+    return page.locator(".resource-values strong")
+
+
+def test_numbers_texts_and_booleans_have_live_cards(page, broker):
+    report(broker, "hall", {"door": "CLOSED", "leak": False, "Set Point": 21})
+    open_station(page, "sensor/hall")
+    expect(page.locator(".resource-values dt")).to_have_text(["door", "leak", "Set Point"])
+    expect(card_values(page)).to_have_text(["CLOSED", "false", "21"])
+    report(broker, "hall", {"door": "<b>OPEN</b>", "leak": True, "Set Point": "off", "temperature": 0})
+    expect(card_values(page)).to_have_text(["<b>OPEN</b>", "true", "off", "0"])
+    assert_incremental(broker)
+
+
+def test_cards_are_above_the_map_on_a_phone(page, broker, axe):
+    post_update(broker, "INSERT DATA { sensor:shed rdfs:label 'Shed' ; wgs:lat 59.91 ; wgs:long 10.75 }")
+    for door, temperature in (("OPEN", 3.5), ("CLOSED", 4.5)):
+        report(broker, "shed", {"door": door, "leak": False, "Set Point": 5, "temperature": temperature})
+    open_station(page, "sensor/shed")
+    expect(card_values(page)).to_have_count(4)
+    expect(page.locator(".resource-place .marker")).to_have_count(1)
+    audit_on_desktop_and_phone(page, axe, "device")
+    desktop = page.viewport_size
+    page.set_viewport_size({"width": 375, "height": 720})
+    cards, place = (page.locator(selector).bounding_box() for selector in (".resource-values", ".resource-place"))
+    page.set_viewport_size(desktop)
+    assert cards["y"] + cards["height"] <= place["y"]
+
+
+def test_chart_has_the_unit_of_the_chosen_quantity(page, broker):
+    report(broker, "roof", {"Set Point": 5, "temperature": 4.5})
+    open_station(page, "sensor/roof")
+    history = page.get_by_role("region", name="History: readings")
+    history.get_by_role("combobox").select_option(label="temperature")
+    expect(history.get_by_role("img")).to_have_accessible_name(re.compile(r"to 4\.5 °C,"))
+    history.get_by_role("combobox").select_option(label="Set Point")
+    expect(history.get_by_role("img")).to_have_accessible_name(re.compile(r"to 5,"))
+
+
+def test_device_with_many_quantities_shows_all(page, broker):
+    report(broker, "panel", {f"circuit{number:02}": number for number in range(40)})
+    open_station(page, "sensor/panel")
+    expect(card_values(page)).to_have_text([str(number) for number in range(40)])
+
+
+def test_room_shows_a_device_that_has_only_a_text(page, broker):
+    report(broker, "gate", {"door": "CLOSED"})
+    post_update(broker, "INSERT DATA { sensor:gate ex:room ex:garage }")
+    open_station(page, "garage")
+    expect(page.locator(".linked-sensors strong")).to_have_text(["CLOSED"])
+
+
+@pytest.mark.parametrize(("name", "value"), [("front", "'CLOSED'"), ("back", "false"), ("side", "21.5")])
+def test_own_value_has_a_card_and_other_texts_have_none(page, broker, name, value):
+    post_update(broker, f"INSERT DATA {{ sensor:{name} a ex:Door ; ex:value {value} ; ex:model 'D1' }}")
+    open_station(page, f"sensor/{name}")
+    expect(card_values(page)).to_have_text([value.strip("'")])
+
+
+def test_operations_has_the_inputs_above_the_charts(page, axe):
+    select_tab(page, "Operations")
+    headings = page.locator(".operations").get_by_role("heading")
+    expect(headings).to_contain_text([re.compile("^Inputs"), "Throughput"])
+    audit_on_desktop_and_phone(page, axe, "device-operations")
