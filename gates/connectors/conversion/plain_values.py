@@ -33,6 +33,8 @@ def choose_plain_converter(
             return partial(_convert_number, {int}, NamedNode(datatype), f'"^^<{datatype}>')
         if datatype == XSD + "decimal":
             return partial(_convert_number, {int, Decimal}, NamedNode(datatype), f'"^^<{datatype}>')
+    if binding.type == "literal" and not binding.datatype and not binding.language:
+        return partial(_convert_number, {Decimal}, NamedNode(XSD + "decimal"), f'"^^<{XSD}decimal>')
     return lambda _: None
 
 

@@ -24,8 +24,13 @@ def draw_value(rng):
 
 @pytest.mark.parametrize(
     "binding",
-    [ForcedBinding("uri"), ForcedBinding(datatype="xsd:integer"), ForcedBinding(datatype="xsd:decimal")],
-    ids=["iri", "integer", "decimal"],
+    [
+        ForcedBinding("uri"),
+        ForcedBinding(datatype="xsd:integer"),
+        ForcedBinding(datatype="xsd:decimal"),
+        ForcedBinding(),
+    ],
+    ids=["iri", "integer", "decimal", "untyped"],
 )
 def test_plain_value_equals_that_of_the_general_path(binding):
     rng = Random(1)
