@@ -15,6 +15,7 @@ from .short_form_paths import SettingPath
 from .values import NUMBER_PATTERN
 
 _MISSING_TEXTS = frozenset({"", "-", "nan", "n/a", "null", "unknown", "unavailable"})
+_PADDING = "\ufeff\0"  # a byte order mark, and the end of a string in C
 _BOOLEANS_BY_TEXT = {"true": True, "false": False}
 _ANY_QUANTITY = QuantityConfig()
 
@@ -104,14 +105,12 @@ def _parse_value(value: object, unit: str) -> Decimal | bool | str | None:
         case int():
             return Decimal(value)
         case str():
-            return _parse_text(value.removeprefix("\ufeff").strip(), unit)
+            return _parse_text(value.strip(_PADDING).strip(), unit)
         case float() if math.isnan(value):
             return None
-    raise ValueError(f"{_describe_type(value)} is not a number, a text or a boolean")
-
-
-def _describe_type(value: object) -> str:
-    return {dict: "an object", list: "an array"}.get(type(value)) or str(value)
+        case float():  # finite numbers are parsed as decimals
+            raise ValueError("the number is infinite")
+    raise ValueError("an object or an array is not a value; give the path of one of its members")
 
 
 def _parse_text(text: str, unit: str) -> Decimal | bool | str | None:

@@ -14,7 +14,6 @@ import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from difflib import SequenceMatcher
 from itertools import islice
 
 from triplewire.broker.config import Config, InputConfig
@@ -83,8 +82,8 @@ class ShortForm:
 
     @property
     def warning(self) -> str:
-        """A warning about times without a zone, and about the entries of `values` that no message has had."""
-        warnings = [self._timestamp_parser.warning]
+        """A warning about times without a zone, misleading IDs, and the entries of `values` that no message has had."""
+        warnings = [self._timestamp_parser.warning, self._sensor.warning]
         entries = [
             f"{name} (at {' or '.join(quantity.path)})" if quantity.path else name
             for name, quantity in self._config.values.items()
@@ -197,8 +196,8 @@ class ShortForm:
         if not paths:
             return reason
         # A reason is cut short, so the paths that the user has probably meant come first.
-        wanted = self._quantities.paths[0].text
-        paths.sort(key=lambda path: -SequenceMatcher(None, wanted, path).quick_ratio())
+        wanted_characters = set(self._quantities.paths[0].text)
+        paths.sort(key=lambda path: len(wanted_characters.symmetric_difference(path)))
         return f"{reason}; the message has {', '.join(paths)}"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections import deque
 from collections.abc import Iterator
 from itertools import islice
@@ -48,11 +49,18 @@ class SettingPath:
 
 
 class SensorTemplate:
-    """The setting `sensor`, as the `text` of a template for an IRI. As in a mapping, only the IDs are encoded."""
+    """The setting `sensor`, as the `text` of a template for an IRI. As in a mapping, only the IDs are encoded.
+
+    Attributes:
+        warning: A warning about the last ID that only looks like another, or an empty string. Such an ID is not
+            corrected, because a mapping does not correct it either.
+    """
 
     def __init__(self, setting: str, config: InputConfig, base: str) -> None:
         is_template = "{" in config.sensor and not config.sensor.startswith("$")  # a JSONPath can have braces
         parts = _PLACEHOLDER_PATTERN.split(config.sensor) if is_template else ["", config.sensor, ""]
+        self.warning = ""
+        self._setting = setting
         self._start = f"{base}sensor/{parts[0]}"
         self._separators = parts[2::2]
         self.paths = [SettingPath(setting, text, config) for text in parts[1::2]]
@@ -64,7 +72,12 @@ class SensorTemplate:
 
     def fill(self, context: MessagePathContext) -> str:
         """Return the IRI of a message's sensor. Raise `ValueError` if an ID is missing or invalid."""
-        return self._join([encode_iri_part(path.read_id(context, "ID")) for path in self.paths])
+        ids = [path.read_id(context, "ID") for path in self.paths]
+        for id_ in ids:
+            plain_id = unicodedata.normalize("NFC", " ".join(id_.split()))
+            if id_ != plain_id:
+                self.warning = f"{self._setting}: the ID {id_!a:.50} is another sensor than {plain_id!a:.50}"
+        return self._join([encode_iri_part(id_) for id_ in ids])
 
     def _join(self, ids: list[str]) -> str:
         iri = self._start

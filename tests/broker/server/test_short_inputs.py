@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from support.feeds import FeedServer
 from support.numbered_readings import list_set_aside, run_connectors_command
 from support.value_histories import HTTP, parse_rows, read_values, update
 from support.waiting import wait_until
@@ -95,3 +97,25 @@ def test_history_with_another_key_is_refused_and_keeps_its_points(reloadable, da
     [point] = read_values(broker, "readings")
     assert "history.readings" in broker.refuse("--yes", inputs={"a": RECORDED})
     assert read_values(broker, "readings") == [point]
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("sensor_count", [1, 1000])
+def test_follower_takes_as_many_reports_as_elements_allows_with_several_values_each(reloadable, data, sensor_count):
+    values = {f"quantity{number}": number for number in range(10)}
+    leader = reloadable(*data)
+    section = INPUT | {"values": {name: {"unit": "V"} for name in values}}
+    follower = reloadable(follow={"url": leader.http}, inputs={"a": section})
+    reports = [build_report(minute, minute % sensor_count, **values) for minute in range(1000)]
+    assert post(follower, *reports)["changed"] == 1000 * len(values)
+    assert len(read_present(leader)) == sensor_count * len(values)
+
+
+def test_feed_applies_its_document_again_for_a_new_quantity(reloadable):
+    with FeedServer() as feed:
+        feed.document = json.dumps([build_report(0, t=1, h=2)]).encode()
+        section = INPUT | {"receive": False, "url": feed.url}
+        broker = reloadable(inputs={"a": section | {"values": ["t"]}})
+        wait_until(lambda: read_present(broker) == {"sensor/a/t": "1"})
+        broker.reload(inputs={"a": section})
+        wait_until(lambda: read_present(broker) == {"sensor/a/t": "1", "sensor/a/h": "2"})

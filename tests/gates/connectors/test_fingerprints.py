@@ -6,13 +6,13 @@ import socket
 
 import pytest
 
-from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.config.connectors import InputConfig, QuantityConfig
 from triplewire.gates.connectors.fingerprints import compute_fingerprints
 from triplewire.gates.connectors.names import ConnectorName
 
 
-def fingerprints(name="a", url="mqtt://server/t", update="CLEAR ALL"):
-    return set(compute_fingerprints(ConnectorName("inputs", name), InputConfig(url=url, update=update)))
+def fingerprints(name="a", url="mqtt://server/t", update="CLEAR ALL", **more):
+    return set(compute_fingerprints(ConnectorName("inputs", name), InputConfig(url=url, update=update, **more)))
 
 
 @pytest.mark.parametrize(
@@ -37,3 +37,10 @@ def test_local_server_and_shared_subscription_differ_between_machines(monkeypatc
     here = fingerprints(url=url)
     monkeypatch.setattr(socket, "gethostname", lambda: "another machine")
     assert bool(here & fingerprints(url=url)) == is_same
+
+
+@pytest.mark.parametrize(("quantity", "is_same"), [("t", True), ("h", False)])
+def test_work_of_the_short_form_is_its_quantities(quantity, is_same):
+    first = fingerprints("a", update="", sensor="id", values={"t": QuantityConfig()})
+    second = fingerprints("b", update="", sensor="id", values={quantity: QuantityConfig()})
+    assert bool(first & second) == is_same

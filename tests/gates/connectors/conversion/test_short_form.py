@@ -80,7 +80,7 @@ def test_common_format_gives_its_readings(name):
         ("2.8V", {}, "2.8V"),
         ("2.8V", {"unit": "V"}, Decimal("2.8")),
         ("21", {"unit": "1"}, Decimal(21)),
-        ("\ufeff1e3", {}, Decimal(1000)),
+        ("\ufeff1e3\0", {}, Decimal(1000)),
         (0.1, {"range": [0.1, 0.1]}, Decimal("0.1")),
         (1e-30, {}, Decimal("1e-30")),
         (1e30, {"range": [0, float("inf")]}, Decimal("1e30")),
@@ -231,6 +231,13 @@ def test_warning_names_the_entries_that_no_message_has_had():
     assert "humidity" not in converter.warning
     converter.convert(build_message({"id": "a", "temprature": 1}))
     assert not converter.warning
+
+
+@pytest.mark.parametrize("id_", ["Tür 1", " Tür 1", "Tür\xa01", "Tu\u0308r 1"])
+def test_id_that_only_looks_like_another_is_kept_with_a_warning(id_):
+    converter = create_converter(values=["v"])
+    assert apply(converter.convert(build_message({"id": id_, "v": 1})))[0] == [[f"{encode_iri_part(id_)}/v", 1]]
+    assert bool(converter.warning) == (id_ != "Tür 1")
 
 
 def test_digest_changes_with_each_setting_that_changes_the_readings():
