@@ -9,6 +9,7 @@ The results of SPARQL constraints are written in the same way (`constraints.py`)
 
 Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
 least half of the core's time to clients. Only if retention cannot keep pace in that half does a request wait for it.
+An input waits for the alarm rules, but outside the core (`rule_watch.py`).
 
 All of this happens only during a *term*, while the broker is the writer.
 """
@@ -32,6 +33,7 @@ from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
     CoreRequestOutcome,
+    Elements,
     GraphStoreWrite,
     JournalReplayRequest,
     QuadDelta,
@@ -52,6 +54,7 @@ from .expiry_rule import ExpiryRule
 from .loops import NO_CHAIN, TriggerChain
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
+from .rule_watch import RuleWatch
 from .runner import TriggerRunner
 from .trigger import Trigger
 from .trigger_update import TriggerUpdate
@@ -76,6 +79,7 @@ class Automation:
         self._runner = TriggerRunner(core, store, self._record_trigger_write, self._take_constraint_messages)
         self._triggers: dict[str, Trigger] = {}  # without those of the alarm rules
         self._alarms = AlarmRuleSet(store, self._runner, self.clock)
+        self._rule_watch: RuleWatch | None = None
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
         self._policies: list[RetentionPolicy] = []
@@ -162,6 +166,8 @@ class Automation:
     def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
             self._do_scheduled_work()
+        elif isinstance(request, Update) and request.elements is not None:
+            self._postpone_silence(request.elements)
         self._run_constraints(may_subscribe=isinstance(request, ClockTick))
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
         if outpaced_policies := [policy for policy in self._policies if policy.is_outpaced]:
@@ -171,6 +177,12 @@ class Automation:
             self._runner.run_triggers(includes_backlog=False)
         if self._runner.triggers or outpaced_policies:
             self._run_constraints(may_subscribe=False)
+
+    def _postpone_silence(self, elements: Elements) -> None:
+        upload = elements.claim
+        if self._rule_watch is not None and upload is not None and elements.message_delta is not None:
+            steps = self._rule_watch.find_steps_for_silence(upload, elements.message_delta)
+            self._runner.postpone_solutions(steps, upload)
 
     # --- SPARQL constraints -------------------------------------------------------------------------------------
 
@@ -231,6 +243,7 @@ class Automation:
         self._alarms.replace_rules(alarm_rules, held_alarm_names, unchanged_sections, self._policies)
         # The alarms come last, so that they see what the triggers have written in response to an update.
         self._runner.replace_triggers([*self._triggers.values(), *self._alarms.list_triggers()])
+        self._watch_rules(alarm_rules)
         self._chains_of_expired_times = {
             section: chain for section, chain in self._chains_of_expired_times.items() if section in unchanged_sections
         }
@@ -264,6 +277,13 @@ class Automation:
                 self._trigger_totals.add(name, partial(_read_state, triggers[name], self.clock))
         self._triggers = triggers
 
+    def _watch_rules(self, rules: Mapping[str, AlarmRule]) -> None:
+        watch = None
+        if rules:
+            steps = self._alarms.list_triggers()
+            watch = RuleWatch(rules, steps, self._triggers.values(), self._core, self._store.derivers)
+        self._rule_watch = self._store.input_order.rules = watch
+
     def _replace_policies(self, rules: Mapping[str, ExpiryRule], unchanged_sections: Container[str]) -> None:
         guards = {}
         for policy, guard in self._guards.items():
@@ -295,6 +315,8 @@ class Automation:
         self._recompute_retry.reset()
 
     def _schedule_next_work(self) -> None:
+        if self._rule_watch is not None:
+            self._rule_watch.refresh()
         times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
         times.append(self._alarms.next_work_at_ns)
         for policy in self._policies:
@@ -378,6 +400,9 @@ class Automation:
             report["triggers"] = triggers
         if (alarms := self._alarms.report())["of"]:
             report["alarms"] = alarms
+        if (watch := self._rule_watch) is not None:
+            for name, state in alarms["of"].items():
+                state["trouble"] = "; ".join(filter(None, [state["trouble"], watch.describe_slowness(name)]))
         if (policies := self._retention_totals.report())["of"]:
             report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
         if self._announced_term is None:

@@ -59,14 +59,14 @@ def choose_batch(update: TriggerUpdate, runs: Sequence[Run], store: EmbeddedStor
         len(runs) == 1
         or analysis.is_affected_by_every_write
         or any(pattern.depends_on_graph_existence and not pattern.key_variables for pattern in analysis.triple_patterns)
-        or (store.derivers.validator is not None and any(map(_can_match_report, analysis.triple_patterns)))
+        or (store.derivers.validator is not None and any(map(can_match_report, analysis.triple_patterns)))
     ):
         return Batch([runs[0]], runs[0].deleted, runs[0].inserted)
     with store.store_lock:
         return _BatchChooser(update, runs, store, now_ns).choose()
 
 
-def _can_match_report(pattern: AnalyzedTriplePattern) -> bool:
+def can_match_report(pattern: AnalyzedTriplePattern) -> bool:
     """Return whether a pattern is meant for a validation report, which any run can change."""
     graphs = pattern.graphs.named_graphs
     if graphs is not None:

@@ -23,6 +23,7 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
+    Claim,
     CoreOutputMessage,
     CoreRequest,
     CoreRequestOutcome,
@@ -149,6 +150,11 @@ class TriggerRunner:
 
     # --- runs ---------------------------------------------------------------------------------------------------
 
+    def postpone_solutions(self, triggers: Collection[Trigger], upload: Claim) -> None:
+        """Let some triggers run for the current request's solutions only if those outlast an upload."""
+        for trigger in triggers:
+            trigger.postpone_newer_rows(self._request_serial_number, upload, self._core.clock())
+
     def run_triggers(self, *, includes_backlog: bool) -> None:
         """Run the triggers for the current request's solutions, or for all pending ones, until the time is used up."""
         deadline = 0.0
@@ -177,6 +183,9 @@ class TriggerRunner:
 
     def _run_batch(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
         """Write the runs for some of the pending `rows`. After an error, that list has the solutions that failed."""
+        if cause.upload is not None and not cause.upload.is_released:
+            trigger.record_unconfirmed(rows, cause, self._core.clock())
+            return
         # Each subscription has its own NOW(), and one tick may not reach them all. Two triggers with opposite
         # conditions would undo each other's runs for as long as their times differ.
         if (outcome := self._core.advance_overdue_clock(trigger.spuid)) is not None:

@@ -7,8 +7,9 @@ A solution enters as *pending*, and leaves whenever the subscription removes it.
        |------> failed -------> pending, after a back-off
        '------> unconfirmed --> pending, after a second
 
-Only a subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They
-are checked again because they can come back before the subscription has noticed that they were gone.
+A subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They are
+checked again because they can come back before the subscription has noticed that they were gone. The silence of a
+sensor is unconfirmed too, while its upload is being applied.
 
 A run that stores NOW() in place of an old time changes its own solution, if that has the old time. The changed solution
 stays done, because each further run would only replace the time again.
@@ -25,7 +26,7 @@ from itertools import compress, islice, takewhile
 from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, RequestError
-from triplewire.broker.model import BindingsDelta, Notification, Row, Term
+from triplewire.broker.model import BindingsDelta, Claim, Notification, Row, Term
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
@@ -45,10 +46,14 @@ _MAX_HEALTHY_BACKLOG_S = 60
 
 
 class Cause(NamedTuple):
-    """The event that made solutions pending, and the runs of triggers that led to it. Later events sort last."""
+    """The event that made solutions pending, and the runs of triggers that led to it. Later events sort last.
+
+    The solutions must not run before the `upload` has ended, if there is one.
+    """
 
     serial_number: int
     chain: TriggerChain
+    upload: Claim | None = None
 
 
 class Trigger:
@@ -60,11 +65,13 @@ class Trigger:
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
+        is_catching_up: Whether the last request has left new solutions pending, whose number has recently fallen.
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
     def __init__(self, section: str, update: TriggerUpdate, max_depth: int, step: str = "") -> None:
         self.section = section
+        self.step = step
         self.subscriber_id = f"{section} {step}" if step else section
         self.update = update
         self.max_depth = max_depth
@@ -85,6 +92,8 @@ class Trigger:
         self._new_values: deque[Term] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)
         self._batch_size = _MAX_BATCH_SIZE
         self._backlog_since_ns: int | None = None
+        self._smallest_backlog = self._backlog_shrank_at_ns = 0
+        self.is_catching_up = False
         self._recheck_at_ns = 0
         self._retries_singly = self._has_warned_of_repeats = False
         self._run_count = self._solution_count = 0
@@ -139,6 +148,7 @@ class Trigger:
         self.spuid = ""
         self.chain_of_unseen_write = NO_CHAIN
         self._backlog_since_ns = None
+        self.is_catching_up = False
         for rows in (self._rows, self._pending, self._failed, self._unconfirmed, self._stopped):
             rows.clear()
         self._run_retry.reset()
@@ -163,6 +173,11 @@ class Trigger:
         """Return some of the newest pending solutions, which have this cause. They are the candidates for a batch."""
         newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._pending))
         return list(islice(newest, self._batch_size))
+
+    def postpone_newer_rows(self, serial_number: int, upload: Claim, now_ns: int) -> None:
+        """Let the pending solutions whose cause is newer than `serial_number` wait for the end of an upload."""
+        while (cause := self.newest_cause) is not None and cause.serial_number > serial_number:
+            self.record_unconfirmed(self.list_newest_rows(cause), cause._replace(upload=upload), now_ns)
 
     def is_pending(self, row: Row) -> bool:
         """Check whether the trigger has yet to run for a solution."""
@@ -201,8 +216,17 @@ class Trigger:
         """Note since when solutions have been left pending at the end of each request."""
         if not self._pending:
             self._backlog_since_ns = None
-        elif self._backlog_since_ns is None:
+            self.is_catching_up = False
+            return
+        if self._backlog_since_ns is None or len(self._pending) < self._smallest_backlog:
+            self._smallest_backlog = len(self._pending)
+            self._backlog_shrank_at_ns = now_ns
+        if self._backlog_since_ns is None:
             self._backlog_since_ns = now_ns
+        cause = self.newest_cause
+        has_new_rows = cause is not None and cause.serial_number > 0  # unlike those that are retried
+        is_stuck = now_ns - self._backlog_shrank_at_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND
+        self.is_catching_up = has_new_rows and not is_stuck
 
     def stop_rows(self, rows: list[Row], reason: str, now_ns: int) -> None:
         """Never run for these pending solutions, because they are part of a loop."""
@@ -239,7 +263,7 @@ class Trigger:
         ):
             if due_at_ns <= now_ns:
                 for row, cause in rows.items():
-                    self._pending[row] = Cause(-next(serial_numbers) if singly else 0, cause.chain)
+                    self._pending[row] = cause._replace(serial_number=-next(serial_numbers) if singly else 0)
                     self._pending.move_to_end(row, last=False)
                 rows.clear()
 

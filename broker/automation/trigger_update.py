@@ -77,6 +77,7 @@ class TriggerUpdate:
         text: The update as it was written.
         query: The query whose rows are those solutions.
         analysis: The analysis of that query.
+        written_predicates: The IRIs and variables that are predicates in the templates.
         creates_new_values: Whether two runs for the same solution insert different quads.
         replaced_variables, star_variables, accumulators: The variables with the roles that `variables.py` describes.
 
@@ -130,6 +131,7 @@ class TriggerUpdate:
         )
         self._time_dependence = self.analysis.time_dependence
         self.replaced_variables = find_replaced_variables(parsed, where, operation)
+        self.written_predicates = {quad[1] for template in operation.templates for quad in template.quads}
         self.star_variables = find_star_variables(where)
         self.accumulators = find_accumulators(parsed, where, operation, self.analysis)
         self._deferred_binds = BindEvaluator(parsed, deferred, operation.base_declaration, self._base_iri)

@@ -65,6 +65,7 @@ from triplewire.broker.model import (
     UnsubscribeRequest,
     Update,
     UpdateResult,
+    WriteDeferred,
 )
 from triplewire.broker.store.protocol import BeforeWriteCallback, Store
 from triplewire.broker.telemetry import metrics
@@ -297,6 +298,8 @@ class Core:
         except RemoteWritePending as remote_write:
             self._pending_remote_writes[remote_write.future] = remote_write.finish_callback
             return CoreRequestOutcome(remote_write_future=remote_write.future)
+        except WriteDeferred as deferred:
+            return CoreRequestOutcome(UpdateResult(deferral=deferred.deferral))
         except UpdateAlreadyApplied as receipt:
             sequence = None if self._store.last_sequence_number is None else receipt.journal_sequence_number
             no_delta = QuadDelta(frozenset(), frozenset())
@@ -327,10 +330,7 @@ class Core:
         finally:
             self._subscriptions.end_write()
         if self.clock_hold.held_time is not None or self.clock_hold.needs_release:
-            # A time that this write has made due cannot wait for a tick, because the next write may delete it.
-            for group in prepared.affected_groups:
-                if group.query_clock is not None and group.query_clock.is_held and group.subscriptions_by_instance:
-                    messages += self._advance_if_due(group, group.query_clock)
+            messages += self._advance_held_clocks(prepared.affected_groups)
         sequence = None
         if delta:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))
@@ -339,6 +339,14 @@ class Core:
         outcomes = None if delta is None else delta.element_outcomes
         result = UpdateResult(len(messages), created_graph, delta, sequence, element_outcomes=outcomes)
         return CoreRequestOutcome(result, tuple(messages))
+
+    def _advance_held_clocks(self, groups: list[QueryGroup]) -> _AddressedMessages:
+        """Handle the times that a write has made due. The next write could delete them before a tick."""
+        messages: _AddressedMessages = []
+        for group in groups:
+            if group.query_clock is not None and group.query_clock.is_held and group.subscriptions_by_instance:
+                messages += self._advance_if_due(group, group.query_clock)
+        return messages
 
     def _find_affected_query_groups(
         self,

@@ -13,6 +13,7 @@ it:
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time.
 - `series.py` lets several updates of one sender share a turn on that thread.
+- `input_writes.py` applies a message of an input in steps, and lets an input wait for the alarm rules.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
 - `send_queues.py` holds the subscribers' send queues, and `resumable.py` those of lost connections.
@@ -56,6 +57,7 @@ from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 from .core import RequestExecutor
 from .core_thread import CoreCall, call_core_catching_errors
 from .counters import SchedulerStatistics
+from .input_writes import InputWriter
 from .query_pool import QueryThreadPool
 from .result_stream import QueryResultStream
 from .resumable import LostConnectionRegistry, SendQueue
@@ -110,6 +112,7 @@ class Scheduler:
         self.update_latency_histogram = self._write_queue.update_latency_histogram
         self.write_admission = WriteAdmission(config.timeout_s)
         self._internal_subscribers: set[SubscriberId] = set()
+        self._input_writer = InputWriter(self._submit_input_update, self._submit_input_series, self._admit_input)
         self._is_closing = False
 
     # --- updates and subscriptions ------------------------------------------------------------------------------
@@ -145,6 +148,8 @@ class Scheduler:
         if bulk and isinstance(request, Update | GraphStoreWrite):
             request = replace(request, is_bulk=True)
         elif isinstance(request, Update):
+            if request.elements is not None:
+                return await self._input_writer.write(request)
             result = self.try_update_inline(request)
             if result is not None:
                 return result
@@ -152,10 +157,20 @@ class Scheduler:
 
     async def submit_series(self, series: UpdateSeries) -> None:
         """Implement `SeriesExecutor`. The store must be the embedded one."""
+        self._write_queue.check_capacity(series)
+        await self._input_writer.write_series(series)
+
+    async def _admit_input(self) -> None:
         if not self.write_admission.is_open:
             await self.write_admission.admit(is_internal=False)
         self._raise_if_closing()
-        self._write_queue.check_capacity(series)
+
+    async def _submit_input_update(self, update: Update) -> UpdateResult | None:
+        await self._admit_input()
+        return self.try_update_inline(update) or await self._write_queue.enqueue(update)
+
+    async def _submit_input_series(self, series: UpdateSeries) -> None:
+        await self._admit_input()
         await self._write_queue.enqueue(series)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:

@@ -5,8 +5,8 @@ updates share only the handover between the threads, and the wait for the disk o
 
 A series ends early in three cases, and its sender then submits the rest again:
 
-- An update fails, or has an element that must match and does not. The sender must handle that update first, because a
-  later idempotency key would mark it as applied too.
+- An update fails, is deferred, or has an element that must match and does not. The sender must handle that update
+  first, because a later idempotency key would mark it as applied too.
 - The series has reached `MAX_SERIES_UPDATES`, or has run for `MAX_SERIES_S` and must let other clients have their turn.
 - An update leaves follow-up work for the event loop: replies to subscribe requests, or tasks to start.
 """
@@ -41,7 +41,7 @@ class UpdateSeries:
 
     Attributes:
         results: The results of the first updates, all of which were applied now or earlier.
-        failure: The error of the next update, or its result if an element matched nothing. That update had no effect.
+        failure: The error of the next update, or its result if it was not written. That update had no effect.
         last_duration_s: The time that the core has spent on the last update that it tried.
     """
 
@@ -80,7 +80,7 @@ def execute_series(
             series.failure = outcome
             break
         assert outcome.update_result is not None, "the embedded store completes every write before it returns"
-        if _is_written(update, outcome.update_result):
+        if is_written(update, outcome.update_result):
             series.results.append(outcome.update_result)
         else:
             series.failure = outcome.update_result
@@ -97,7 +97,10 @@ def execute_series(
     return CoreRequestOutcome(last_result, tuple(messages), follow_up)
 
 
-def _is_written(update: Update, result: UpdateResult) -> bool:
+def is_written(update: Update, result: UpdateResult) -> bool:
+    """Check whether the result of an update means that the update was applied, now or earlier."""
+    if result.deferral is not None:
+        return False
     if update.elements is None or not update.elements.must_match:
         return True
     return ElementOutcome.UNMATCHED not in (result.element_outcomes or ())

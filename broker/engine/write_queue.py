@@ -213,7 +213,7 @@ class WriteQueue:
         # This precedes the result, so that a sync request which follows the response is behind these messages.
         self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
-        if outcome.update_result is not None:
+        if outcome.update_result is not None and outcome.update_result.deferral is None:
             update_count = len(job.request.results) if isinstance(job.request, UpdateSeries) else 1
             self._statistics.update_count += update_count
             latency_s = time.monotonic() - job.enqueued_at
@@ -256,12 +256,13 @@ class WriteQueue:
         if outcome.subscriber_messages:
             self._send_queues.enqueue_messages(outcome.subscriber_messages, None)
             self._statistics.notification_count += len(outcome.subscriber_messages)
-        self._statistics.update_count += 1
-        self.update_latency_histogram.observe(duration_s)
+        assert outcome.update_result is not None, "the embedded store completes every write before it returns"
+        if outcome.update_result.deferral is None:
+            self._statistics.update_count += 1
+            self.update_latency_histogram.observe(duration_s)
         if outcome.follow_up is not None:
             self._deliver_follow_up(outcome.follow_up)
         self._clock_tick_timer.reschedule()
-        assert outcome.update_result is not None, "the embedded store completes every write before it returns"
         return outcome.update_result
 
     # --- background evaluation ----------------------------------------------------------------------------------

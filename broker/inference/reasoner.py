@@ -68,7 +68,7 @@ class RuleReasoner:
         self, rules: Sequence[Rule], dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None
     ) -> None:
         self._dataset = dataset
-        self._rule_count = len(rules)
+        self._rules = rules
         self._max_triples = config.inference.max_triples
         self._timeout_s = config.limits.update_s
         selection = select_source_graphs(config)[DerivedKind.INFERRED]
@@ -87,6 +87,10 @@ class RuleReasoner:
         graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
         self._stamp = InferenceStamp(storage, rules, graphs) if storage is not None and rules else None
         dataset.add_change_listener(self._record_write)
+
+    def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
+        """Return the predicates in each rule's head, and those in its body. A string is the name of a variable."""
+        return [({each[1] for each in rule.head}, {each[1] for each in rule.body}) for rule in self._rules]
 
     def resume_from_stamp(self) -> bool:
         """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
@@ -150,7 +154,7 @@ class RuleReasoner:
         self._list_named_graphs()
         self._unwritten_growth = 0
         self._unwritten_generalized = None
-        if not self._rule_count:
+        if not self._rules:
             self._triple_count = 0
             return compute_removal_delta(store, DerivedKind.INFERRED, self._pause)
         for name in self._graphs.generalized.keys() - self._named_graphs - {DEFAULT_GRAPH}:
@@ -167,7 +171,7 @@ class RuleReasoner:
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
         return {
-            "rules": self._rule_count,
+            "rules": len(self._rules),
             "graphs": len(self._named_graphs),
             "triples": self._triple_count,
             "busy_s": round(self._busy_s, 3),

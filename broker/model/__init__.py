@@ -9,6 +9,7 @@ times slower.
 """
 
 from .core import ClockTick, CoreRequest, CoreRequestOutcome, FollowUp, OffloadedTaskDone, OffloadedWork
+from .deferrals import BatchCuts, Claim, Deferral, Splitting, Steps, Wait, WriteDeferred
 from .deltas import ElementOutcome, PossibleDatasetChanges, QuadCounts, QuadDelta, QuadPattern
 from .queries import Bindings, BindingsDelta, QuadDump, Query, QueryForm, QueryTables, new_row_counter
 from .subscriptions import (
@@ -49,13 +50,16 @@ from .writes import (
 __all__ = [
     "ANY_DIGEST",
     "HISTORY_EDIT_PREFIX",
+    "BatchCuts",
     "Bindings",
     "BindingsDelta",
+    "Claim",
     "ClockTick",
     "CoreOutputMessage",
     "CoreRequest",
     "CoreRequestOutcome",
     "DatasetView",
+    "Deferral",
     "ElementOutcome",
     "Elements",
     "Failure",
@@ -84,6 +88,8 @@ __all__ = [
     "Refusal",
     "Row",
     "SnapshotPurpose",
+    "Splitting",
+    "Steps",
     "SubscribeRequest",
     "SubscriberId",
     "SubscriberLeft",
@@ -99,5 +105,7 @@ __all__ = [
     "Update",
     "UpdateResult",
     "VariableValues",
+    "Wait",
+    "WriteDeferred",
     "new_row_counter",
 ]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
@@ -13,6 +14,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.rights import ALL_RIGHTS, GraphSet, Rights
 
+from .deferrals import Claim, Deferral, Splitting
 from .deltas import ElementOutcome, QuadCounts, QuadDelta
 from .quad_sets import LargeQuadSet
 
@@ -84,6 +86,11 @@ class Elements(NamedTuple):
         times: The time of each element, if no element may replace a newer one.
         must_match: Whether to write nothing, and not use up the idempotency key, if an element matches nothing.
         is_trial: Whether to write nothing in any case, and only report the outcomes or the error.
+        message_sizes: For a batch, the number of elements from each of its messages.
+        repeats_past: Whether the message is a feed's document, which lists old readings beside the new ones.
+        claim: A new object for each submission. Without it, the store never defers the update.
+        outdated: For a step, the indexes of the elements that count as late in any case.
+        message_delta: For any step but the last, the expected net change of its whole message.
     """
 
     updates: Sequence[Update]
@@ -91,6 +98,17 @@ class Elements(NamedTuple):
     times: Sequence[datetime] = ()
     must_match: bool = False
     is_trial: bool = False
+    message_sizes: Sequence[int] = ()
+    splitting: Splitting = Splitting.NEVER
+    repeats_past: bool = False
+    claim: Claim | None = None
+    outdated: AbstractSet[int] = frozenset()
+    message_delta: QuadDelta | None = None
+
+    @property
+    def is_batch(self) -> bool:
+        """Whether the elements are from several messages."""
+        return len(self.message_sizes) > 1
 
 
 class GraphStoreOperation(Enum):
@@ -222,7 +240,8 @@ class UpdateResult:
     `created_graph_iri` is the graph that it created, and `earlier_quad_counts` says what it changed, if that is known.
     For a request of a load, `expired_time_count` is the number of inserted times that are too old for a retention
     policy, in the graphs that the sender may read. `element_outcomes` is None unless the store has reported those.
-    A follower gets no `delta` for an input's update, and `late_readings` in its place.
+    A follower gets no `delta` for an input's update, and `late_readings` in its place. With a `deferral`, an input's
+    update has not been written.
     """
 
     notification_count: Final[int] = 0
@@ -235,3 +254,4 @@ class UpdateResult:
     earlier_quad_counts: Final[QuadCounts | None] = field(default=None, compare=False)
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
     late_readings: Final[Sequence[LateReading]] = field(default=(), compare=False)
+    deferral: Final[Deferral | None] = field(default=None, compare=False)

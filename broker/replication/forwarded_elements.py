@@ -1,7 +1,7 @@
 """Forwarding of the updates of an input that runs on a follower.
 
 Only the leader can tell what becomes of each element. The request is JSON with the elements, and the response has
-their outcomes.
+their outcomes, or the sizes of the smaller batches that the follower must send instead.
 """
 
 from __future__ import annotations
@@ -11,7 +11,16 @@ from dataclasses import replace
 from typing import Any
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
-from triplewire.broker.model import ElementOutcome, Elements, LateReading, Update, UpdateResult
+from triplewire.broker.model import (
+    BatchCuts,
+    Claim,
+    ElementOutcome,
+    Elements,
+    LateReading,
+    Splitting,
+    Update,
+    UpdateResult,
+)
 from triplewire.broker.update.combined import build_element_update
 from triplewire.broker.update.late_readings import list_late_readings
 from triplewire.broker.update.reading_order import parse_reading_time
@@ -36,6 +45,9 @@ def encode_request(update: Update) -> bytes:
         "times": [time.isoformat() for time in elements.times],
         "must_match": elements.must_match,
         "trial": elements.is_trial,
+        "message_sizes": elements.message_sizes,
+        "splitting": elements.splitting,
+        "repeats_past": elements.repeats_past,
     }
     return json.dumps(document | encode_rights(update.rights)).encode()
 
@@ -49,6 +61,7 @@ def decode_response(body: bytes) -> UpdateResult:
             was_already_applied=document["replayed"],
             element_outcomes=None if outcomes is None else list(map(ElementOutcome, outcomes)),
             late_readings=list(map(_decode_late_reading, document.get("late", ()))),
+            deferral=BatchCuts(document["batches"]) if "batches" in document else None,
         )
     except (ValueError, KeyError, TypeError):
         raise EndpointError(f"the leader answered {body[:200]!r}") from None
@@ -81,7 +94,14 @@ def _decode_request(body: bytes) -> Update:
             list(map(parse_reading_time, document["times"])),
             must_match=bool(document["must_match"]),
             is_trial=bool(document["trial"]),
+            # A follower of an earlier version does not say where a batch's messages end, so nothing of it is split.
+            message_sizes=list(map(int, document.get("message_sizes", ()))),
+            splitting=Splitting(document.get("splitting", Splitting.NEVER)),
+            repeats_past=bool(document.get("repeats_past")),
+            claim=Claim(),
         )
+        if elements.message_sizes and sum(elements.message_sizes) != len(elements.updates):
+            raise MalformedRequest("each element must belong to a message")
         if len(elements.times) not in {0, len(elements.updates)}:
             raise MalformedRequest("each element needs a time")
         return replace(build_element_update(elements), rights=decode_rights(document))
@@ -106,4 +126,6 @@ class ForwardedElementGate:
         document: dict[str, object] = {"replayed": result.was_already_applied, "outcomes": result.element_outcomes}
         if result.delta is not None and result.delta.displaced:
             document["late"] = list(map(_encode_late_reading, list_late_readings(result.delta)))
+        if isinstance(result.deferral, BatchCuts):
+            document["batches"] = result.deferral.sizes
         await response.send(200, JSON_CONTENT_TYPE, json.dumps(document).encode())

@@ -20,11 +20,12 @@ from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConf
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
-from triplewire.broker.errors import Conflict, StoreError
+from triplewire.broker.errors import Conflict, StoreError, UpdateAlreadyApplied
 from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
     Bindings,
+    Deferral,
     ElementOutcome,
     Elements,
     GraphStoreWrite,
@@ -33,15 +34,19 @@ from triplewire.broker.model import (
     QuadMatcher,
     Query,
     SnapshotPurpose,
+    Steps,
     Update,
     VariableValues,
+    WriteDeferred,
 )
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.update.combined import select_elements
 from triplewire.broker.update.derived import compute_removal_delta
+from triplewire.broker.update.elements import ElementPlan
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
@@ -50,9 +55,11 @@ from .derivers import Derivers
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .figure_supply import FigureSupply
 from .idempotency import IdempotencyTracker
+from .input_order import InputOrder
 from .planning import UpdatePlanning
 from .protocol import BeforeWriteCallback, CancelableResultSink, ignore_before_write, never_cancel
 from .queries import QueryRunner
+from .step_keys import Progress
 
 _LARGE_DELTA_MIN_QUAD_COUNT = 20_000
 
@@ -89,6 +96,7 @@ class EmbeddedStore:
         self.now_ns = 0
         self._limits = limits
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
+        self.input_order = InputOrder(self.derivers.view_asserted_quads)
         self.figure_supply = FigureSupply(dataset, reader_pool)
         self.set_sparql_config(sparql_config)
 
@@ -164,7 +172,7 @@ class EmbeddedStore:
         """Apply a SPARQL update, and return exactly the quads that it inserted and deleted.
 
         Raises:
-            RequestError, StoreError, UpdateAlreadyApplied: Nothing has changed.
+            RequestError, StoreError, UpdateAlreadyApplied, WriteDeferred: Nothing has changed.
         """
         self.dataset.ensure_writable()
         if update.idempotency_key:
@@ -180,10 +188,9 @@ class EmbeddedStore:
     def _apply_elements(self, update: Update, elements: Elements, before_write: BeforeWriteCallback) -> QuadDelta:
         """Apply the update of an input. Its displaced readings get inference and validation like the others."""
         rights = update.rights
-        plan = self._planning.plan_elements(self.derivers.view_asserted_quads(), update)
-        displaced = [self.derivers.add_consequences(each, rights) for each in plan.displaced]
-        # The reasoner expects the delta that it has computed last to be the one that is written.
-        delta = self.derivers.add_consequences(plan.delta, rights).with_elements(plan.outcomes, displaced)
+        if progress := self.idempotency_tracker.find_progress(update):
+            raise WriteDeferred(self._plan_remaining_steps(update, elements, progress))
+        plan, delta = self._plan_elements(update)
         _check_must_change(update, delta)
         if elements.is_trial or (elements.must_match and ElementOutcome.UNMATCHED in plan.outcomes):
             self.derivers.check_violations(delta, rights)
@@ -191,9 +198,27 @@ class EmbeddedStore:
                 plan.outcomes
             )
             before_write(delta)
+        elif (deferral := self.input_order.find_deferral(elements, plan, delta)) is not None:
+            if isinstance(deferral, Steps):  # a refusal must come before the first step
+                before_write(delta)
+                self.derivers.check_violations(delta, rights)
+            raise WriteDeferred(deferral)
         else:
             self._write_delta(delta, before_write, update)
         return delta
+
+    def _plan_elements(self, update: Update) -> tuple[ElementPlan, QuadDelta]:
+        plan = self._planning.plan_elements(self.derivers.view_asserted_quads(), update)
+        displaced = [self.derivers.add_consequences(each, update.rights) for each in plan.displaced]
+        # The reasoner expects the delta that it has computed last to be the one that is written.
+        return plan, self.derivers.add_consequences(plan.delta, update.rights).with_elements(plan.outcomes, displaced)
+
+    def _plan_remaining_steps(self, update: Update, elements: Elements, progress: Progress) -> Deferral:
+        if not progress.remaining_indexes:  # the input has set the rest aside
+            raise UpdateAlreadyApplied(None, was_graph_created=False, created_graph_iri="")
+        rest = select_elements(update, elements, progress.remaining_indexes)
+        assert rest.elements is not None
+        return self.input_order.resume(rest.elements, *self._plan_elements(rest), progress)
 
     def write_quads(
         self,

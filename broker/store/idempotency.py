@@ -41,12 +41,14 @@ from triplewire.broker.model import (
     IdempotencyReceipt,
     JournalReplayRequest,
     QuadDelta,
+    Splitting,
     Update,
 )
 from triplewire.broker.rights import strip_issuer
 from triplewire.broker.runtime.file_guard import guard_file
 
 from .receipt_table import IdempotencyReceiptTable
+from .step_keys import Progress, read_progress
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -95,6 +97,16 @@ class IdempotencyTracker:
                 receipt.created_graph_iri,
                 receipt.quad_counts,
             )
+
+    def find_progress(self, update: Update) -> Progress | None:
+        """Return how far the steps of an input's update had got when they were interrupted, or None."""
+        elements = update.elements
+        if elements is None or not elements.times or elements.splitting is Splitting.NEVER:
+            return None
+        last_step = self._receipts.find_last_step(
+            update.sender_client_id, update.idempotency_key, update.request_digest
+        )
+        return None if last_step is None else read_progress(last_step, elements)
 
     def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:
         """Return the receipt of the same request from version 0.3.0, which stored a sender without its issuer."""

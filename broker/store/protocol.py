@@ -62,6 +62,9 @@ class Reasoner(GraphDeriver, Protocol):
     def add_consequences(self, delta: QuadDelta, rights: Rights = ...) -> QuadDelta:
         """Turn a change of the asserted quads into the change of the store. Errors name only graphs in `rights`."""
 
+    def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
+        """Return the predicates in each rule's head, and those in its body. A string is the name of a variable."""
+
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
 

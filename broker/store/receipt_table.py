@@ -29,9 +29,12 @@ from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
+from .step_keys import STEP_SENDER, derive_step_name
+
 MAX_NUMBERED_KEY_PREFIXES = 10_000
 MAX_RECEIPTS_PER_KEY_PREFIX = 10
 MAX_BUSY_KEY_PREFIXES = 1000  # these keep `MAX_BUNDLE_UPDATES` receipts instead
+_MAX_FINISHED_STEP_NAMES = 200
 _EXPIRED_RECEIPT_PURGE_INTERVAL_MS = 60_000
 
 _Value = TypeVar("_Value")
@@ -135,6 +138,7 @@ class IdempotencyReceiptTable:
         self._busy_key_prefixes: OrderedDict[tuple[str, str], None] = OrderedDict()  # each with its sender
         self._users_by_client: dict[str, set[str]] = {}  # the senders that have a user tag
         self._next_purge_at_ms = 0
+        self._finished_step_names: dict[str, None] = {}  # an ordered set
 
     def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
         """Return the stored outcome of the request with this sender and idempotency key, or None if it is new.
@@ -157,6 +161,13 @@ class IdempotencyReceiptTable:
                 # This lookup refuses a numbered key that is so low that its receipt is no longer kept.
                 return self._find_of_sender(client_id, key, fingerprint)
         return receipt
+
+    def find_last_step(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
+        """Return the receipt of the last applied step of the message with this key (`step_keys.py`), or None."""
+        if not self._receipts_by_key_prefix.has_sender(STEP_SENDER):
+            return None
+        receipts = self._receipts_by_key_prefix.get(STEP_SENDER, derive_step_name(sender, key, fingerprint))
+        return receipts[max(receipts)] if receipts else None
 
     def _find_retry(self, senders: Iterable[str], key: str, fingerprint: str) -> IdempotencyReceipt | None:
         """Return the receipt of the same request from any of `senders`. Ignore conflicts with their other requests."""
@@ -203,9 +214,22 @@ class IdempotencyReceiptTable:
                 self._mark_busy(receipt.sender_client_id, numbered.name)
         elif not self._is_expired(receipt):
             self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
+        if last_step := self.find_last_step(receipt.sender_client_id, receipt.key, receipt.request_digest):
+            self._retire_steps(last_step.key.rpartition(":")[0])
+
+    def _retire_steps(self, name: str) -> None:
+        """Forget the steps of a finished message, but not at once, because Kafka can roll its last step back."""
+        self._finished_step_names[name] = None
+        if len(self._finished_step_names) > _MAX_FINISHED_STEP_NAMES:
+            oldest = next(iter(self._finished_step_names))
+            del self._finished_step_names[oldest]
+            self._receipts_by_key_prefix.remove(STEP_SENDER, oldest)
+            self._busy_key_prefixes.pop((STEP_SENDER, oldest), None)
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
         """Forget the idempotency key and outcome of a request whose change was rolled back."""
+        name = derive_step_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
+        self._finished_step_names.pop(name, None)
         if numbered := _parse_numbered_key(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
             receipts.pop(numbered.number, None)
@@ -217,6 +241,12 @@ class IdempotencyReceiptTable:
     def list_receipts(self) -> list[IdempotencyReceipt]:
         """Return the outcomes of all remembered requests, ordered so that passing each to `add` rebuilds the table."""
         numbered = (receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values())
+        if finished := self._finished_step_names:
+            numbered = (
+                receipt
+                for receipt in numbered
+                if receipt.sender_client_id != STEP_SENDER or receipt.key.rpartition(":")[0] not in finished
+            )
         return [*numbered, *self._receipts_by_opaque_key.values()]
 
     def _purge(self) -> None:

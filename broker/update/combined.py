@@ -39,6 +39,17 @@ def build_element_update(elements: Elements, idempotency_key: str = "", author: 
     )
 
 
+def select_elements(request: Update, elements: Elements, indexes: Sequence[int]) -> Update:
+    """Return a copy of `request` for some of the elements of one message, which must have times."""
+    selection = elements._replace(
+        updates=[elements.updates[index] for index in indexes],
+        times=[elements.times[index] for index in indexes],
+        message_sizes=(),
+        outdated={position for position, index in enumerate(indexes) if index in elements.outdated},
+    )
+    return replace(request, sparql=combine_updates(selection.updates).sparql, elements=selection)
+
+
 def combine_updates(updates: Sequence[Update], before: Update | None = None) -> Update:
     """Join updates filled in from the same template into one atomic update that applies them in order.
 

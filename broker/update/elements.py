@@ -36,11 +36,15 @@ _OPERATION_KEYWORDS = ("INSERT", "DELETE", "LOAD", "CLEAR", "DROP", "CREATE", "A
 
 
 class ElementPlan(NamedTuple):
-    """The net change of an update, the outcome of each element, and the deltas of the displaced elements."""
+    """The net change of an update, the outcome of each element, and the deltas of the displaced elements.
+
+    `effects` are those of running all elements in order, including the late ones.
+    """
 
     delta: QuadDelta
     outcomes: Sequence[ElementOutcome]
     displaced: Sequence[QuadDelta]
+    effects: Sequence[Effect]
 
 
 class _Run(NamedTuple):
@@ -61,9 +65,12 @@ def plan_elements(update: Update, plan: PlanFunction, store: Container[Quad]) ->
     else:
         run = _group_effects(*plan(update), elements.before, count)
     outdated = find_outdated_elements(run.effects, elements.times) if elements.times else {}
+    if elements.outdated:
+        outdated = dict(sorted((dict.fromkeys(elements.outdated, ElementOutcome.LATE) | outdated).items()))
     if not outdated:
         outcomes, overwritten = _find_outcomes(run)
-        return ElementPlan(run.delta, outcomes, _build_displaced_deltas(run, overwritten, store) if overwritten else ())
+        displaced = _build_displaced_deltas(run, overwritten, store) if overwritten else []
+        return ElementPlan(run.delta, outcomes, displaced, run.effects)
     current_run = _run_elements(update, [index for index in range(count) if index not in outdated], plan)
     outcomes, overwritten = _find_outcomes(current_run)
     for index, outcome in outdated.items():
@@ -76,7 +83,7 @@ def plan_elements(update: Update, plan: PlanFunction, store: Container[Quad]) ->
         if outcome is ElementOutcome.LATE
         for quad in select_observations(run.effects[index], elements.times[index])
     }
-    return ElementPlan(_add_quads(current_run.delta, observations, run.delta), outcomes, displaced)
+    return ElementPlan(_add_quads(current_run.delta, observations, run.delta), outcomes, displaced, run.effects)
 
 
 def _add_quads(delta: QuadDelta, quads: set[Quad], source: QuadDelta) -> QuadDelta:

@@ -21,11 +21,21 @@ from triplewire.broker.values.namespaces import XSD
 
 from .effects import Effect
 
-_Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
+Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
 
 _MAX_CLOCK_SKEW = timedelta(minutes=5)
 _TIME_DATATYPES = {NamedNode(f"{XSD}dateTime"), NamedNode(f"{XSD}dateTimeStamp")}
-_NO_TIME = datetime.min.replace(tzinfo=UTC)
+NO_TIME = datetime.min.replace(tzinfo=UTC)
+
+
+def compute_horizon() -> datetime:
+    """Return the latest time that is plausible for a reading."""
+    return datetime.now(UTC) + _MAX_CLOCK_SKEW
+
+
+def list_slots(effect: Effect, time: datetime) -> list[Slot]:
+    """Return the slots into which an element inserts its time."""
+    return [slot for slot, inserted_time in list_times(effect.inserted) if inserted_time == time]
 
 
 def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime]) -> dict[int, ElementOutcome]:
@@ -34,24 +44,24 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     `effects` are those of running all elements in order. An element that replaces the times of several slots, as of a
     sensor and of its gateway, is late only if it is late for all of them.
     """
-    horizon = datetime.now(UTC) + _MAX_CLOCK_SKEW
+    horizon = compute_horizon()
     if _are_in_order(effects, times, horizon):
         return {}
-    newest_by_slot: dict[_Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
+    newest_by_slot: dict[Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
     outcomes = {}
     for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
-        slots = [slot for slot, inserted_time in list_times(effect.inserted) if inserted_time == time]
-        replaced: dict[_Slot, datetime] = {}
+        slots = list_slots(effect, time)
+        replaced: dict[Slot, datetime] = {}
         for slot, old_time in list_times(effect.deleted):
             if slot in slots:
-                replaced[slot] = max(replaced.get(slot, _NO_TIME), old_time if old_time <= horizon else _NO_TIME)
-        newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=_NO_TIME)
+                replaced[slot] = max(replaced.get(slot, NO_TIME), old_time if old_time <= horizon else NO_TIME)
+        newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=NO_TIME)
         if time < newest:
             outcomes[index] = ElementOutcome.LATE
-        elif time > horizon and newest != _NO_TIME:
+        elif time > horizon and newest != NO_TIME:
             outcomes[index] = ElementOutcome.FUTURE
         else:
-            newest_by_slot.update(dict.fromkeys(slots, time if time <= horizon else _NO_TIME))
+            newest_by_slot.update(dict.fromkeys(slots, time if time <= horizon else NO_TIME))
     return outcomes
 
 
@@ -67,7 +77,7 @@ def _are_in_order(effects: Sequence[Effect], times: Sequence[datetime], horizon:
 def select_observations(effect: Effect, time: datetime) -> set[Quad]:
     """Return the quads of an element's observations, with their blank nodes and the links to them."""
     replaced = {(quad.subject, quad.predicate) for quad in effect.deleted}
-    nodes = {slot[0] for slot, inserted_time in list_times(effect.inserted) if inserted_time == time}
+    nodes = {subject for subject, _, _ in list_slots(effect, time)}
     nodes -= {subject for subject, _ in replaced}
     nodes -= {quad.object for quad in effect.inserted if (quad.subject, quad.predicate) in replaced}
     quads = {quad for quad in effect.inserted if quad.object in nodes}
@@ -85,7 +95,7 @@ def parse_reading_time(text: str) -> datetime:
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def list_times(quads: Iterable[Quad]) -> Iterator[tuple[_Slot, datetime]]:
+def list_times(quads: Iterable[Quad]) -> Iterator[tuple[Slot, datetime]]:
     """Yield the slot and the time of each quad whose object is a time."""
     for quad in quads:
         if (time := _read_time(quad.object)) is not None:

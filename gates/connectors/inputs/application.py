@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 from triplewire.broker.errors import IdempotencyKeyReused, RequestError
-from triplewire.broker.model import ElementOutcome, Elements, Update, UpdateResult
+from triplewire.broker.model import BatchCuts, ElementOutcome, Elements, Update, UpdateResult
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
 
 from .refusals import describe_refusal, is_broker_trouble, is_message_fault
@@ -25,6 +25,14 @@ SetAsideFunction: TypeAlias = Callable[[ConvertedMessage], Awaitable[None]]
 _MAX_TRIALS = 200  # enough for about 15 faults among 1,000 elements; the groups that still fail are refused whole
 
 
+class BatchMustBeCut(Exception):
+    """Nothing of a batch was applied, because one of its messages would hide a reading of another."""
+
+    def __init__(self, cuts: BatchCuts) -> None:
+        super().__init__()
+        self.sizes = cuts.sizes
+
+
 async def apply_elements(
     messages: Sequence[ConvertedMessage], submit: SubmitFunction, set_aside: SetAsideFunction | None
 ) -> bool:
@@ -33,22 +41,25 @@ async def apply_elements(
     `set_aside` must store a message's `unstored` elements. Without it, the caller can store those afterwards.
 
     Raises:
-        Exception: The error of `submit`, unless it concerns only some elements. No element has been applied.
+        BatchMustBeCut: The messages must be applied in smaller batches.
+        Exception: The error of `submit`, unless it concerns only some elements. The key has not been used up.
     """
     first = messages[0]
     must_match = set_aside is not None and not first.filters
     while True:
         pending: list[Element] = []
+        sizes = []
         for message in messages:
             message_pending = message.pending
             pending += message_pending
+            sizes.append(len(message_pending))
             if set_aside is not None and len(message_pending) < len(message.elements) and message.unstored:
                 await set_aside(message)
         before = None if first.is_incomplete_snapshot else first.before
         if not pending and before is None:
             return True
         try:
-            result = await submit(_build_request(pending, before, must_match=must_match))
+            result = await submit(_build_request(pending, before, sizes, must_match=must_match))
         except RequestError as error:
             if (
                 len(messages) > 1
@@ -59,29 +70,39 @@ async def apply_elements(
             continue
         if result is not None and result.was_already_applied:
             return False
+        if result is not None and isinstance(result.deferral, BatchCuts):
+            raise BatchMustBeCut(result.deferral)
         if _assign_outcomes(pending, result, must_match=must_match):
             first.is_snapshot_changed = before is not None and not _has_changed_nothing(result)
             first.result = result
             return True
 
 
-def build_plain_request(message: ConvertedMessage) -> Elements | None:
-    """Return the request for a message's pending elements, or None if the message needs `apply_elements`."""
-    pending = message.pending
-    if message.before is not None or (len(pending) < len(message.elements) and message.unstored):
-        return None
-    return _build_request(pending, None, must_match=not message.filters)
+def build_plain_request(messages: Sequence[ConvertedMessage]) -> Elements | None:
+    """Return the request for the pending elements of some messages, or None if they need `apply_elements`."""
+    pending: list[Element] = []
+    sizes = []
+    for message in messages:
+        message_pending = message.pending
+        if message.before is not None or (len(message_pending) < len(message.elements) and message.unstored):
+            return None
+        pending += message_pending
+        sizes.append(len(message_pending))
+    return _build_request(pending, None, sizes, must_match=not messages[0].filters)
 
 
-def record_plain_result(message: ConvertedMessage, result: UpdateResult) -> None:
+def record_plain_result(messages: Sequence[ConvertedMessage], result: UpdateResult) -> None:
     """Give the elements their outcomes, after the store has written the request from `build_plain_request`."""
-    _assign_outcomes(message.pending, result, must_match=False)
-    message.result = result
+    _assign_outcomes([element for message in messages for element in message.pending], result, must_match=False)
+    messages[0].result = result
 
 
-def _build_request(elements: Sequence[Element], before: Update | None, *, must_match: bool = False) -> Elements:
+def _build_request(
+    elements: Sequence[Element], before: Update | None, message_sizes: Sequence[int] = (), *, must_match: bool = False
+) -> Elements:
     updates = [element.update for element in elements if element.update is not None]
-    return Elements(updates, before, [element.time for element in elements if element.time is not None], must_match)
+    times = [element.time for element in elements if element.time is not None]
+    return Elements(updates, before, times, must_match, message_sizes=message_sizes)
 
 
 def _assign_outcomes(elements: Sequence[Element], result: UpdateResult | None, *, must_match: bool) -> bool:

@@ -35,10 +35,10 @@ def assemble_input(
         ConfigError: A file or a library is missing.
     """
     switch = SettingsSwitch(settings)
-    keyed_writes = KeyedWrites(writes, recognizes_keys, switch, f"inputs.{name}")
+    keyed_writes = KeyedWrites(writes, recognizes_keys, switch, f"inputs.{name}", is_feed=settings.config.kind is FEED)
     if settings.config.kind is POST:
         return _assemble_for_posts(name, switch, state, keyed_writes)
-    assemble = _assemble_for_feed if settings.config.kind is FEED else _assemble_for_topic
+    assemble = _assemble_for_feed if keyed_writes.is_feed else _assemble_for_topic
     return assemble(name, switch, state, keyed_writes)
 
 

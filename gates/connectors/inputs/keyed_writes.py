@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from triplewire.broker.engine.series import SeriesExecutor
 from triplewire.broker.errors import BrokerError, Forbidden, IdempotencyKeyReused
-from triplewire.broker.model import Elements, Update, UpdateResult
+from triplewire.broker.model import Claim, Elements, Splitting, Update, UpdateResult
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.update.combined import build_element_update
 from triplewire.gates.sparql.update import WriteExecutor
@@ -34,14 +34,22 @@ class KeyedWrites:
     recognizes_keys: bool
     settings: SettingsSwitch
     author: str = ""
+    is_feed: bool = False
 
     def find_series_executor(self) -> SeriesExecutor | None:
         """Return the executor if it can apply a series, which a follower and a remote store cannot."""
         return self.executor if self.recognizes_keys and isinstance(self.executor, SeriesExecutor) else None
 
+    def build_update(self, key: str, elements: Elements) -> Update:
+        """Return the request for one submission of some elements."""
+        config = self.settings.current.config
+        splitting = Splitting.ALWAYS if config.is_short_form else Splitting.FOR_RULES
+        elements = elements._replace(splitting=splitting, repeats_past=self.is_feed, claim=Claim())
+        return _decode_sender_key(build_element_update(elements, key, self.author))
+
     async def submit(self, key: str, elements: Elements, rights: Rights = ALL_RIGHTS) -> UpdateResult | None:
-        """Apply some elements as one update, or raise `BrokerError`."""
-        update = _decode_sender_key(build_element_update(elements, key, self.author))
+        """Apply some elements, or raise `BrokerError`."""
+        update = self.build_update(key, elements)
         if rights != ALL_RIGHTS:
             return await self.executor.submit(replace(update, rights=rights))
         try:

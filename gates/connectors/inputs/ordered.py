@@ -6,7 +6,8 @@ After a reload, those that are still pending are converted again, and keep their
 The updates are applied strictly in order, because the store takes a key's number as proof that all lower numbers were
 applied. Waiting messages that need no special care are submitted as a series (`broker/engine/series.py`), which ends
 at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
-messages form one update under the key of the last one, and there are no series.
+messages form one update under the key of the last one. The store cuts a batch that would hide a reading
+(`broker/update/steps.py`), and its parts then form a series.
 
 A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
 is applied. `application.py` does the same for single elements.
@@ -24,7 +25,7 @@ from triplewire.broker.model import Elements
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
-from .application import apply_elements, build_plain_request, record_plain_result
+from .application import BatchMustBeCut, apply_elements, build_plain_request, record_plain_result
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryState
 from .ledger import InputLedger, describe_dropped
@@ -49,24 +50,30 @@ class OrderedApplier:
         if deliveries[0].converted_with is not settings:
             await self._convert(list(_select_pending(deliveries)), settings)
         with suppress(SettingsReplaced):
-            if settings.config.batch == 1 and await self._apply_series(deliveries):
+            if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(deliveries)):
                 return
             if batch := _take_batch(deliveries, settings.config.batch):
                 await self._apply_batch(batch)
 
-    async def _apply_series(self, deliveries: Sequence[Delivery]) -> bool:
-        """Apply the first pending deliveries as a series, if they can form one. Return whether any was applied."""
-        requests = list(islice(_build_plain_requests(deliveries), self._submitter.max_series_length))
+    async def _apply_series(self, batches: Iterable[Sequence[Delivery]]) -> bool:
+        """Apply the first of some pending batches as a series, if they can form one. Return whether any was applied."""
+        requests = list(islice(_build_plain_requests(batches), self._submitter.max_series_length))
         if len(requests) < 2:
             return False
         results = await self._submitter.submit_series(requests)
-        for (delivery, _), result in zip(requests, results, strict=False):
-            if result.was_already_applied:
-                self._finish_redelivered(delivery)
-            else:
-                record_plain_result(_get_converted(delivery), result)
-                self._finish_applied(delivery)
+        for (batch, _), result in zip(requests, results, strict=False):
+            if not result.was_already_applied:
+                record_plain_result(list(map(_get_converted, batch)), result)
+            self._finish_batch(batch, is_new=not result.was_already_applied)
         return bool(results)
+
+    async def _apply_parts(self, batch: Sequence[Delivery], sizes: Sequence[int]) -> None:
+        """Apply the parts into which the store has cut a batch."""
+        deliveries = iter(batch)
+        parts = [list(islice(deliveries, size)) for size in sizes]
+        while parts := [pending for part in parts if (pending := list(_select_pending(part)))]:
+            if not await self._apply_series(parts):
+                await self._apply_batch(parts[0][:1] if parts[0][0].may_be_applied else parts[0])
 
     async def _convert(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
         """Give the deliveries their keys and updates, and finish those that are refused or were applied before."""
@@ -129,13 +136,18 @@ class OrderedApplier:
             )
         except SettingsReplaced:
             raise
+        except BatchMustBeCut as cut:
+            await self._apply_parts(batch, cut.sizes)
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
                 await self._refuse([(batch[0], error)])
             else:  # nothing was applied, and the culprit is unknown
                 for delivery in _select_pending(batch):
                     await self._apply_batch([delivery])
-            return
+        else:
+            self._finish_batch(batch, is_new=is_new)
+
+    def _finish_batch(self, batch: Sequence[Delivery], *, is_new: bool) -> None:
         for delivery in _select_pending(batch):
             if is_new:
                 self._finish_applied(delivery)
@@ -199,14 +211,16 @@ def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
     return (delivery for delivery in deliveries if delivery.state is DeliveryState.PENDING)
 
 
-def _build_plain_requests(deliveries: Iterable[Delivery]) -> Iterator[tuple[Delivery, Elements]]:
-    """Yield the pending deliveries with their requests, up to the first that must be submitted alone."""
-    for position, delivery in enumerate(_select_pending(deliveries)):
-        request = None if delivery.needs_own_attempt else build_plain_request(_get_converted(delivery))
+def _build_plain_requests(batches: Iterable[Sequence[Delivery]]) -> Iterator[tuple[Sequence[Delivery], Elements]]:
+    """Yield the batches with their requests, up to the first that cannot be part of a series."""
+    for position, batch in enumerate(batches):
+        if batch[0].needs_own_attempt or (len(batch) > 1 and batch[0].may_be_applied):
+            return
+        request = build_plain_request(list(map(_get_converted, batch)))
         if request is None or not (request.updates or position):
             return
         if request.updates:  # a message that is filtered out needs no update, and so need not interrupt the series
-            yield delivery, request
+            yield batch, request
 
 
 def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delivery]:

@@ -17,12 +17,11 @@ import time
 import uuid
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import count
+from itertools import chain, count
 
 from triplewire.broker.engine.series import MAX_SERIES_UPDATES, UpdateSeries
 from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Elements, UpdateResult
-from triplewire.broker.update.combined import build_element_update
 
 from .applied_keys import AppliedKeys
 from .attempts import Attempts
@@ -64,27 +63,27 @@ class UpdateSubmitter:
             return 0
         return min(_MIN_SERIES_LENGTH + 2 * self._last_series_length, MAX_SERIES_UPDATES)
 
-    async def submit_series(self, requests: Sequence[tuple[Delivery, Elements]]) -> list[UpdateResult]:
-        """Try once to apply each message as an update of its own. Return the results of the first few, or of none.
+    async def submit_series(self, requests: Sequence[tuple[Sequence[Delivery], Elements]]) -> list[UpdateResult]:
+        """Try once to apply each batch as an update of its own. Return the results of the first few, or of none.
 
         Raises:
             SettingsReplaced: The messages must be converted again.
         """
         assert self._series_executor is not None
-        deliveries = [delivery for delivery, _ in requests]
+        batches = [batch for batch, _ in requests]
         # A message with QoS 0 has no key, but must not be applied twice if the whole series is repeated.
-        keys = [delivery.idempotency_key or next(self._temporary_keys) for delivery in deliveries]
-        author = self._writes.author
+        own_keys = [[each.idempotency_key or next(self._temporary_keys) for each in batch] for batch in batches]
+        keys = [_find_key(batch) or own[-1] for batch, own in zip(batches, own_keys, strict=True)]
         series = UpdateSeries(
-            [build_element_update(elements, key, author) for (_, elements), key in zip(requests, keys, strict=True)]
+            [self._writes.build_update(key, elements) for (_, elements), key in zip(requests, keys, strict=True)]
         )
         async with self._settings.hold() as settings:
-            if settings is not deliveries[0].converted_with:
+            if settings is not batches[0][0].converted_with:
                 raise SettingsReplaced
             try:
                 await self._series_executor.submit_series(series)
             except BrokerError:  # `submit` reports the cause if it lasts
-                for delivery, key in zip(deliveries, keys, strict=True):
+                for delivery, key in zip(chain(*batches), chain(*own_keys), strict=True):
                     delivery.idempotency_key = key
                     delivery.may_be_applied = True
                 self._temporary_keys = _generate_keys()  # so that no later key stands for one of these
@@ -95,7 +94,7 @@ class UpdateSubmitter:
         if series.results:
             self._attempts.reset()
         if series.failure is not None:
-            deliveries[len(series.results)].needs_own_attempt = True
+            batches[len(series.results)][0].needs_own_attempt = True
         if isinstance(series.failure, UpdateTimedOut):
             self._timeout_count += 1
             self._cooldown_ends_at = time.monotonic() + series.last_duration_s
@@ -108,7 +107,9 @@ class UpdateSubmitter:
             SettingsReplaced: The messages must be converted again.
             Exception: The error of the last attempt, if the update is given up.
         """
-        key = next((delivery.idempotency_key for delivery in reversed(batch) if delivery.idempotency_key), "")
+        key = _find_key(batch)
+        if not key and len(batch) == 1 and len(elements.times) > 1:  # a further attempt must not repeat any step
+            key = batch[0].idempotency_key = next(self._temporary_keys)
         attempt = partial(self._submit_once, batch, key, elements)
         internal_error_count = 0
         while True:
@@ -164,6 +165,10 @@ class UpdateSubmitter:
     def _forget_timeouts(self, _: InputSettings) -> None:
         self._timeout_count = 0
         self._cooldown_ends_at = 0.0
+
+
+def _find_key(batch: Sequence[Delivery]) -> str:
+    return next((delivery.idempotency_key for delivery in reversed(batch) if delivery.idempotency_key), "")
 
 
 def _generate_keys() -> Iterator[str]:

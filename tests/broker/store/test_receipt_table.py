@@ -16,10 +16,12 @@ from triplewire.broker.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.store.receipt_table import (
     MAX_BUSY_KEY_PREFIXES,
+    MAX_NUMBERED_KEY_PREFIXES,
     MAX_RECEIPTS_PER_KEY_PREFIX,
     IdempotencyReceiptTable,
     PerSenderFairCache,
 )
+from triplewire.broker.store.step_keys import STEP_SENDER, derive_step_name
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 ANN, BOB = (format_key_owner("app", compute_user_tag(name)) for name in ("ann", "bob"))
@@ -128,3 +130,20 @@ def test_fair_cache_evicts_only_from_a_largest_sender(operations):
         evicted = expected - set(cache.values())
         assert len(evicted) == max(0, len(expected) - 5)
         assert all(sizes[owner] == max(sizes.values()) for owner, _ in evicted)
+
+
+def test_steps_of_an_interrupted_message_outlast_any_number_of_finished_ones():
+    table = IdempotencyReceiptTable(IdempotencyConfig(), lambda: 0)
+
+    def apply_in_two_steps(key):
+        step = IdempotencyReceipt(STEP_SENDER, f"{derive_step_name('', key, '')}:1")
+        table.add(step)
+        table.add(IdempotencyReceipt("", key))
+        return step
+
+    interrupted = apply_in_two_steps("post")
+    table.remove(IdempotencyReceipt("", "post"))  # as Kafka rolls the last step back
+    for number in range(MAX_NUMBERED_KEY_PREFIXES + 1):
+        apply_in_two_steps(f"input:{number}")
+    assert table.find_last_step("", "post", "") == interrupted
+    assert [receipt for receipt in table.list_receipts() if receipt.sender_client_id] == [interrupted]

@@ -1,0 +1,126 @@
+"""The link between inputs and alarm rules, which ensures that the rules judge each reading.
+
+Triggers yield to other requests after a short time, so a write that affects many keys leaves solutions pending. The
+input's next write would remove them. So an input whose writes a rule can read waits while the rules are *behind*:
+
+| a step of a rule, or a trigger that a rule depends on | the input waits |
+|---|---|
+| has pending solutions | for as long as their number falls |
+| waits for a background evaluation | within a budget of time, which a rule that is always slow uses up |
+| has failed, or is stopped | not at all |
+
+Whenever the input does not wait, `/health` reports the cause.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Collection, Mapping
+from itertools import chain
+from weakref import WeakKeyDictionary
+
+from pyoxigraph import Quad
+
+from triplewire.broker.engine.core import Core
+from triplewire.broker.model import Claim, QuadDelta
+from triplewire.broker.store.derivers import Derivers
+from triplewire.broker.update.reading_order import list_times
+
+from .alarms.rule import AlarmRule
+from .rule_reach import RuleReach
+from .trigger import Trigger
+
+MAX_BACKGROUND_WAIT_S = 20.0
+_BUDGET_REFILL_RATE = 0.05  # so a slow rule takes at most this share of an input's time in the long run
+_OPENING_STEPS = ("notice", "raise")
+
+
+class RuleWatch:
+    """The `AlarmRules` of the store, for one version of the settings.
+
+    `steps` are the triggers of the `rules`, and `triggers` are the broker's other ones.
+    """
+
+    def __init__(
+        self,
+        rules: Mapping[str, AlarmRule],
+        steps: Collection[Trigger],
+        triggers: Collection[Trigger],
+        core: Core,
+        derivers: Derivers,
+    ) -> None:
+        self._core = core
+        self._rules = rules
+        self._reaches = {name: RuleReach(rule.row_check, triggers, derivers) for name, rule in rules.items()}
+        self._triggers_by_rule = {name: reach.triggers.copy() for name, reach in self._reaches.items()}
+        for name, rule in rules.items():
+            self._triggers_by_rule[name] += [
+                step for step in steps if step.section == rule.path and step.step in rule.steps
+            ]
+        self._triggers = {each.subscriber_id: each for each in chain.from_iterable(self._triggers_by_rule.values())}
+        self._behind_until = 0.0
+        self._steps_for_silence: WeakKeyDictionary[Claim, list[Trigger]] = WeakKeyDictionary()
+        self._budget_s = MAX_BACKGROUND_WAIT_S
+        self._refreshed_at = time.monotonic()
+        self._is_evaluating = False
+
+    def can_read(self, delta: QuadDelta) -> bool:
+        """Implement `AlarmRules`."""
+        quads = (quad for each in (delta, *delta.displaced) for quad in chain(each.inserted, each.deleted))
+        return any(reach.includes(quad) for quad in quads for reach in self._reaches.values())
+
+    def is_behind(self) -> bool:
+        """Implement `AlarmRules`."""
+        return time.monotonic() < self._behind_until
+
+    def refresh(self) -> None:
+        """Decide whether the rules are behind. The core thread calls this after each request."""
+        now = time.monotonic()
+        elapsed_s = now - self._refreshed_at
+        self._refreshed_at = now
+        if self._is_evaluating:
+            self._budget_s = max(self._budget_s - elapsed_s, 0.0)
+        else:
+            self._budget_s = min(self._budget_s + _BUDGET_REFILL_RATE * elapsed_s, MAX_BACKGROUND_WAIT_S)
+        self._is_evaluating = not self._core.list_outdated_subscribers().isdisjoint(self._triggers)
+        if any(trigger.is_catching_up for trigger in self._triggers.values()):
+            self._behind_until = math.inf
+        elif self._is_evaluating:
+            self._behind_until = now + self._budget_s
+        else:
+            self._behind_until = 0.0
+
+    def find_steps_for_silence(self, upload: Claim, delta: QuadDelta) -> list[Trigger]:
+        """Return the steps that would raise an alarm for the age of an upload's readings, whatever their values.
+
+        Between the steps of its first upload, a sensor has an old time although it is not silent. `delta` is the net
+        change of the whole upload.
+        """
+        if upload not in self._steps_for_silence:
+            replaced = {quad for each in delta.displaced for quad in each.inserted if quad not in delta.inserted}
+            replaced.update(delta.deleted)
+            time_predicates = {predicate for (_, predicate, _), _ in list_times(chain(replaced, delta.inserted))}
+            values = [quad for quad in replaced if quad.predicate not in time_predicates]
+            names = [name for name in self._rules if self._judges_only_age(name, time_predicates, values)]
+            steps = chain.from_iterable(self._triggers_by_rule[name] for name in names)
+            self._steps_for_silence[upload] = [step for step in steps if step.step in _OPENING_STEPS]
+        return self._steps_for_silence[upload]
+
+    def _judges_only_age(self, name: str, time_predicates: set[object], values: Collection[Quad]) -> bool:
+        rule = self._rules[name]
+        timing = rule.row_check.analysis.time_dependence
+        if timing is None or time_predicates.isdisjoint(source.predicate for source in timing.timestamp_sources):
+            return False
+        return not any(map(self._reaches[name].includes, values))
+
+    def describe_slowness(self, name: str) -> str:
+        """Say why a rule can miss alarms, or return an empty string. Any thread may call this."""
+        for trigger in self._triggers_by_rule.get(name, ()):
+            if self._core.is_subscription_lagging(trigger.spuid):
+                subject = "its query" if trigger.step else f"{trigger.section}, on which it depends,"
+                return (
+                    f"it can miss short alarms, because {subject} is slow and is evaluated in the background; "
+                    "simplify that query with the help of `triplewire explain`, or raise scheduler.evaluation_s"
+                )
+        return ""

@@ -1,0 +1,166 @@
+"""Completing the updates of inputs that the store has deferred (`broker/store/input_order.py`).
+
+The store has checked a whole message before it asks for steps. The steps then go to the core in series, between which
+other clients have their turns. The sender gets one result, as if the message had been one write. If the steps are
+interrupted, the sender gets the error, and a repetition under the same key applies the rest (`store/step_keys.py`).
+
+Only the cuts of a batch go back to the input, which has the keys of the batch's messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
+from itertools import accumulate
+
+from triplewire.broker.errors import BrokerError, ValidationFailed
+from triplewire.broker.model import ElementOutcome, Splitting, Steps, Update, UpdateResult, Wait
+from triplewire.broker.store.step_keys import replace_with_step_key
+from triplewire.broker.update.combined import select_elements
+
+from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written
+
+_POLL_INTERVAL_S = 0.005
+
+
+class InputWriter:
+    """The part of the scheduler that sees an input's update through to its end.
+
+    Args:
+        submit_update: A function that passes an update to the core once.
+        submit_series: The same for a series. It must not refuse a series for a full queue.
+        admit: A function that raises `BrokerError` if the broker takes no more updates.
+    """
+
+    def __init__(
+        self,
+        submit_update: Callable[[Update], Awaitable[UpdateResult | None]],
+        submit_series: Callable[[UpdateSeries], Awaitable[None]],
+        admit: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._submit_update = submit_update
+        self._submit_series = submit_series
+        self._admit = admit
+        self._polling_lock = asyncio.Lock()
+        self._claim_released = asyncio.Event()
+
+    async def write(self, update: Update) -> UpdateResult | None:
+        """Apply an update that has `elements`, or raise `BrokerError`."""
+        try:
+            return await self._complete(update, await self._submit_update(update))
+        finally:
+            self._release([update])
+
+    async def write_series(self, series: UpdateSeries) -> None:
+        """Do what `SeriesExecutor.submit_series` promises, and complete the update that was deferred, if any."""
+        try:
+            await self._submit_series(series)
+            if isinstance(series.failure, UpdateResult):
+                update = series.updates[len(series.results)]
+                result = await self._complete(update, series.failure)
+                if result is not None and is_written(update, result):
+                    series.results.append(result)
+                    series.failure = None
+        finally:
+            self._release(series.updates)
+
+    async def _complete(self, update: Update, result: UpdateResult | None) -> UpdateResult | None:
+        while result is not None and isinstance(result.deferral, Wait):
+            await self._wait(result.deferral)
+            result = await self._submit_update(update)
+        if result is not None and isinstance(result.deferral, Steps):
+            return await self._write_steps(_StepQueue(update, result.deferral))
+        return result
+
+    async def _wait(self, wait: Wait) -> None:
+        for claim in wait.earlier:
+            while not claim.is_released:
+                await self._claim_released.wait()
+        async with self._polling_lock:  # so that one task polls, however many posts wait
+            while wait.are_rules_behind():
+                await self._admit()
+                await asyncio.sleep(_POLL_INTERVAL_S)
+
+    def _release(self, updates: Iterable[Update]) -> None:
+        for update in updates:
+            if update.elements is not None and (claim := update.elements.claim) is not None:
+                claim.is_released = True
+                if claim.is_registered:
+                    self._claim_released.set()  # wakes the tasks that wait now, and no later ones
+                    self._claim_released.clear()
+
+    async def _write_steps(self, queue: _StepQueue) -> UpdateResult:
+        while updates := queue.peek():
+            series = UpdateSeries(updates)
+            await self._submit_series(series)
+            for result in series.results:
+                queue.finish_step(result)
+            match series.failure:
+                case UpdateResult(deferral=Wait() as wait):
+                    await self._wait(wait)
+                case UpdateResult() as result:  # an element no longer matches, and the input must set it aside first
+                    queue.finish_step(result)
+                    break
+                case ValidationFailed() if queue.join_steps():
+                    pass  # the whole message has passed the check, so only a state in between is invalid
+                case BrokerError() as error:
+                    raise error
+        return queue.result
+
+
+class _StepQueue:
+    """The remaining steps of one message, and the joint `result` of the finished ones."""
+
+    def __init__(self, message: Update, steps: Steps) -> None:
+        assert message.elements is not None
+        self._elements = message.elements._replace(splitting=Splitting.NEVER, outdated=steps.outdated)
+        self._message = replace(message, must_change=False)
+        self._delta = steps.delta
+        self._last_number = steps.last_number
+        count = len(self._elements.updates)
+        self._order = [index for step in steps.indexes for index in step]
+        self._earlier_count = count - len(self._order)
+        # The positions in `_order` at which the remaining steps begin, followed by the end of the last step.
+        self._bounds = list(accumulate(map(len, steps.indexes), initial=0))
+        self._updates: list[Update] = []  # of the first remaining steps
+        self._join_count = 1
+        self._outcomes = [ElementOutcome.CHANGED] * count
+        self.result = UpdateResult()
+
+    def peek(self) -> Sequence[Update]:
+        """Return the updates of the next steps, as many as a series can take."""
+        for number in range(len(self._updates), min(len(self._bounds) - 1, MAX_SERIES_UPDATES)):
+            self._updates.append(self._build_update(self._bounds[number], self._bounds[number + 1]))
+        return self._updates.copy()
+
+    def _build_update(self, start: int, end: int) -> Update:
+        indexes = self._order[start:end]
+        if end == len(self._order):
+            return select_elements(self._message, self._elements, indexes)
+        step = select_elements(self._message, self._elements._replace(message_delta=self._delta), indexes)
+        last_time = self._elements.times[indexes[-1]]
+        return replace_with_step_key(step, self._last_number + end, self._earlier_count + end, last_time)
+
+    def finish_step(self, result: UpdateResult) -> None:
+        """Remove the first step, and record its outcomes."""
+        del self._updates[0]
+        start = self._bounds.pop(0)
+        indexes = self._order[start : self._bounds[0]]
+        for index, outcome in zip(indexes, result.element_outcomes or (), strict=False):
+            self._outcomes[index] = outcome
+        self._join_count = 1
+        self.result = UpdateResult(
+            self.result.notification_count + result.notification_count,
+            delta=self._delta,
+            journal_sequence_number=result.journal_sequence_number,
+            element_outcomes=self._outcomes,
+        )
+
+    def join_steps(self) -> bool:
+        """Extend the first step by the next ones, twice as many each time. Return False if it is the last."""
+        last = len(self._bounds) - 1
+        del self._bounds[1 : min(1 + self._join_count, last)]
+        self._join_count *= 2
+        self._updates.clear()
+        return last > 1

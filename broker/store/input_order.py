@@ -1,0 +1,119 @@
+"""The decision whether an input's planned update may be written now, and as one write.
+
+Otherwise the store *defers* the update, for the first of these reasons:
+
+1. An earlier update of one of its sensors is deferred. If this one overtook it, that one's readings would be late.
+2. It is a batch or a message that would hide a reading (`broker/update/steps.py`).
+3. The alarm rules can read it, and have yet to judge the readings that it would replace.
+
+The core does not wait for a deferred update. `broker/engine/input_writes.py` continues with it on the event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from typing import Protocol
+
+from pyoxigraph import Quad
+
+from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, QuadDelta, Splitting, Steps, Wait
+from triplewire.broker.update.elements import ElementPlan
+from triplewire.broker.update.reading_order import Slot, list_slots
+from triplewire.broker.update.steps import Readings, list_messages
+
+from .step_keys import Progress
+
+
+class AlarmRules(Protocol):
+    """The interface through which the store asks about the alarm rules."""
+
+    def can_read(self, delta: QuadDelta) -> bool:
+        """Check whether a delta, or one of its displaced readings, can affect a rule, even indirectly."""
+
+    def is_behind(self) -> bool:
+        """Check whether inputs must wait for a rule. Any thread may call this."""
+
+
+class InputOrder:
+    """The deferred updates of all inputs. Only the core thread uses it.
+
+    Attributes:
+        rules: The alarm rules in force, or None if there are none.
+    """
+
+    def __init__(self, view_asserted_quads: Callable[[], Container[Quad]]) -> None:
+        self.rules: AlarmRules | None = None
+        self._view_asserted_quads = view_asserted_quads
+        self._slots_by_claim: dict[Claim, set[Slot]] = {}
+
+    def find_deferral(self, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> Deferral | None:
+        """Return why an update must not be written now, or None. `delta` is that of `plan` with its consequences."""
+        if elements.claim is None:
+            return None
+        deferral: Deferral | None = self._wait_for_earlier_updates(elements, plan)
+        if deferral is None and self._may_need_split(elements, delta):
+            deferral = self._split(elements, plan, delta)
+        if deferral is None and self._are_rules_behind() and self._can_rules_read(delta):
+            deferral = Wait((), self._are_rules_behind)
+        if deferral is not None:
+            self._register(elements, plan)
+        return deferral
+
+    def resume(self, rest: Elements, plan: ElementPlan, delta: QuadDelta, progress: Progress) -> Deferral:
+        """Return how to continue with the `rest` of an interrupted message."""
+        wait = self._wait_for_earlier_updates(rest, plan)
+        self._register(rest, plan)
+        if wait is not None:
+            return wait
+        readings = Readings(rest, plan.effects, self._view_asserted_quads())
+        indexes = progress.remaining_indexes
+        steps = [[indexes[position] for position in step] for step in readings.split_into_steps()]
+        return Steps(steps, {indexes[position] for position in readings.outdated}, delta, progress.last_number)
+
+    def _register(self, elements: Elements, plan: ElementPlan) -> None:
+        claim = elements.claim
+        if claim is not None and not claim.is_registered:
+            claim.is_registered = True
+            self._slots_by_claim[claim] = _collect_slots(elements, plan)
+
+    def _wait_for_earlier_updates(self, elements: Elements, plan: ElementPlan) -> Wait | None:
+        if not self._slots_by_claim or elements.claim in self._slots_by_claim:  # then it has waited already
+            return None
+        self._slots_by_claim = {claim: slots for claim, slots in self._slots_by_claim.items() if not claim.is_released}
+        own_slots = _collect_slots(elements, plan) if self._slots_by_claim else set()
+        earlier = [claim for claim, slots in self._slots_by_claim.items() if not slots.isdisjoint(own_slots)]
+        return Wait(earlier, self._are_rules_behind) if earlier else None
+
+    def _are_rules_behind(self) -> bool:
+        rules = self.rules  # the event loop calls this too, while a reload can remove the rules
+        return rules is not None and rules.is_behind()
+
+    def _can_rules_read(self, delta: QuadDelta) -> bool:
+        return self.rules is not None and self.rules.can_read(delta)
+
+    def _may_need_split(self, elements: Elements, delta: QuadDelta) -> bool:
+        """Rule out the usual update cheaply, and those to which the rule of steps does not apply."""
+        if elements.splitting is Splitting.NEVER or len(elements.updates) < 2:
+            return False
+        if elements.splitting is Splitting.ALWAYS:
+            moments = (set(elements.times[each.start : each.stop]) for each in list_messages(elements))
+            return bool(delta.displaced) or any(len(times) > 1 for times in moments)
+        if not delta.displaced:  # a hidden reading would be displaced
+            return False
+        if elements.is_batch:
+            return bool(elements.times) or self._can_rules_read(delta)
+        # Without times, the readings that a message repeats cannot be told from new ones.
+        return bool(elements.times) and self._can_rules_read(delta)
+
+    def _split(self, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> BatchCuts | Steps | None:
+        readings = Readings(elements, plan.effects, self._view_asserted_quads())
+        if elements.is_batch:
+            sizes = readings.cut_batch()
+            return BatchCuts(sizes) if len(sizes) > 1 else None
+        if readings.needs_steps(range(len(elements.updates))):
+            return Steps(readings.split_into_steps(), readings.outdated, delta)
+        return None
+
+
+def _collect_slots(elements: Elements, plan: ElementPlan) -> set[Slot]:
+    return {slot for pair in zip(plan.effects, elements.times, strict=False) for slot in list_slots(*pair)}

@@ -1,0 +1,335 @@
+"""Steps, cuts of batches and the wait for the rules, with real inputs, a real scheduler and a manual clock."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from contextlib import asynccontextmanager, contextmanager
+from unittest import mock
+
+import pytest
+from paho.mqtt import publish
+from support import packed_readings as packed
+from support.automation import READER_PROCESSES, AutomatedBroker, triggers
+from support.clocked import SECOND
+from support.connectors import running_connectors
+from support.feeds import FeedServer, serve
+from support.packed_readings import DELAYED, HIGH, LONG_FORM, SHORT_FORM, build_reading
+from support.scheduling import Inbox
+from support.waiting import until
+
+from triplewire.broker.automation import rule_watch, runner
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import MalformedRequest, StoreError, ValidationFailed
+from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
+from triplewire.gates.connectors.post import Post
+
+NOW_MINUTE = 1000
+SILENT = {
+    "query": "SELECT * { ?sensor :time ?time }",
+    "key": "sensor",
+    "when": '?time < NOW() - "PT1H"^^xsd:duration',
+}
+
+
+def build_series(*values, sensor="a", start=0):
+    return [build_reading(sensor, start + 5 * number, value) for number, value in enumerate(values)]
+
+
+class Site:
+    def __init__(self, broker, scheduler, connectors):
+        self.broker, self.scheduler, self.connectors = broker, scheduler, connectors
+
+    async def post(self, readings, key=""):
+        return await self.connectors.apply_post(Post("a", json.dumps(readings).encode(), idempotency_key=key))
+
+    async def record_changes(self):
+        """Return a function that lists the values that each write has added."""
+        inbox = Inbox()
+        query = Query("PREFIX : <http://example.org/> SELECT ?v ?s ?t { ?s :value ?v ; :time ?t }")
+        await self.scheduler.submit(SubscribeRequest(query, self.scheduler.add_subscriber(inbox)))
+        return lambda: [sorted(int(row[0].value) for row in each.delta.added) for each in inbox.messages[1:]]
+
+    async def list_alarms(self):
+        rules = self.broker.store.input_order.rules
+        await until(lambda: not rules.is_behind())
+        rows = map(str.split, self.broker.select(packed.ALARMS))
+        return sorted((packed.read_sensor(key), since) for key, since in rows)
+
+    async def pass_time(self, seconds):
+        self.broker.now += seconds * SECOND
+        await self.scheduler.submit(ClockTick())
+
+    @property
+    def observation_count(self):
+        return len(self.broker.select("SELECT * { ?o :observedAt ?time }"))
+
+    @contextmanager
+    def failing_writes(self, must_fail):
+        """Fail each write for whose delta `must_fail` is true."""
+        write = self.broker.store.dataset.write_delta
+
+        def write_or_fail(delta, *arguments):
+            if must_fail(delta):
+                raise StoreError("the disk is full")
+            return write(delta, *arguments)
+
+        with mock.patch.object(self.broker.store.dataset, "write_delta", write_or_fail):
+            yield
+
+
+@asynccontextmanager
+async def running_site(input_=LONG_FORM, *, is_in_background=False, **sections):
+    inputs = {"a": {"receive": "url" not in input_, **input_}}
+    config = build_section(Config, {"sparql": {"prefixes": {"": "http://example.org/"}}, "inputs": inputs})
+    with AutomatedBroker((int(packed.START.timestamp()) + 60 * NOW_MINUTE) * SECOND, **sections) as broker:
+        broker.update(packed.REGISTER)
+        if is_in_background:
+            broker.move_subscriptions_to_background()
+        scheduler = Scheduler(broker.core, broker.store, config.scheduler, config.limits)
+        try:
+            async with running_connectors(config, scheduler) as connectors:
+                yield Site(broker, scheduler, connectors)
+        finally:
+            await scheduler.close()
+
+
+def inserts(text):
+    return lambda delta: any(quad.object.value == text for quad in delta.inserted)
+
+
+@pytest.mark.parametrize("form", packed.FORMS)
+async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
+    rng = random.Random(form)
+    readings = packed.generate_readings(rng, 25)
+    async with running_site(packed.FORMS[form], alarms={"high": DELAYED}) as site:
+        for message in packed.pack_as_uploads(rng, readings):
+            assert (await site.post(message)).elements["changed"] == len(message)
+        assert await site.list_alarms() == packed.compute_alarms(readings)
+
+
+async def test_each_moment_is_one_step_and_late_readings_begin_none():
+    async with running_site(alarms={"high": HIGH}) as site:
+        await site.post([build_reading("a", 7, 0)])
+        changes = await site.record_changes()
+        outcome = await site.post([*build_series(1, 2, 3, 4), build_reading("b", 10, 5), build_reading("c", 12, 6)])
+        assert changes() == [[3, 5], [6], [4]]
+        assert (outcome.elements["late"], site.observation_count) == (2, 7)
+
+
+async def test_message_with_one_new_reading_of_each_sensor_is_one_write():
+    async with running_site(alarms={"high": HIGH}) as site:
+        await site.post([build_reading("a", 7, 0)])
+        changes = await site.record_changes()
+        await site.post([*build_series(1, 2, 3), build_reading("b", 11, 5), build_reading("b", 11, 5)])
+        assert changes() == [[3, 5]]
+
+
+async def test_readings_with_the_same_time_keep_their_order():
+    async with running_site(alarms={"high": HIGH}) as site:
+        changes = await site.record_changes()
+        await site.post([build_reading("a", 0, value) for value in (4, 9, 5)])
+        assert changes() == [[4], [9], [5]]
+
+
+async def test_short_form_writes_each_moment_of_a_device_even_without_rules():
+    async with running_site(SHORT_FORM | {"values": ["value", "other"]}) as site:
+        changes = await site.record_changes()
+        await site.post([reading | {"other": 7} for reading in build_series(1, 2)])
+        await site.post([build_reading("a", 20, 3), build_reading("a", 21, None) | {"other": 8}])
+        await site.post([build_reading("a", 30, 4), build_reading("b", 31, 5)])
+        assert changes() == [[1, 7], [2, 7], [3], [8], [4, 5]]
+
+
+COPY_RULE = {"query": "SELECT * { ?sensor :copy ?value }", "key": "sensor", "when": "?value > 8"}
+COPY = """DELETE { ?s :copy ?old } INSERT { ?s :copy ?v }
+    WHERE { ?s :value ?v OPTIONAL { ?s :copy ?old } FILTER(!BOUND(?old) || ?old != ?v) }"""
+
+
+@pytest.mark.parametrize(
+    "sections",
+    [
+        {},
+        {"triggers": triggers(copy=COPY)},
+        {"alarms": {"other": COPY_RULE}},
+        {"alarms": {"other": COPY_RULE}, "inference": {"rules": ["rdfs-plus"]}},
+        {"alarms": {"other": HIGH | {"query": "SELECT * { GRAPH :g { ?sensor :value ?value ; :time ?time } }"}}},
+    ],
+)
+async def test_message_that_no_rule_can_read_is_one_write(sections):
+    async with running_site(**sections) as site:
+        changes = await site.record_changes()
+        await site.post(build_series(4, 9, 5))
+        assert changes() == [[5]]
+
+
+@pytest.mark.parametrize("sections", [{"triggers": triggers(copy=COPY)}, {"inference": {"rules": ["rdfs-plus"]}}])
+async def test_rule_sees_each_reading_through_a_trigger_or_inference(sections):
+    async with running_site(alarms={"high": COPY_RULE}, **sections) as site:
+        await site.scheduler.submit(Update("INSERT DATA { :value rdfs:subPropertyOf :copy }"))
+        await site.post(build_series(4, 9, 5, 9, 4))
+        assert len(await site.list_alarms()) == 2
+
+
+async def test_rule_sees_what_follows_only_from_two_readings_together(tmp_path):
+    (tmp_path / "rule.rq").write_text("CONSTRUCT { :room :copy 9 } WHERE { ?a :value 1 . ?b :value 2 }")
+    async with running_site(alarms={"high": COPY_RULE}, inference={"rules": [f"{tmp_path}/rule.rq"]}) as site:
+        await site.post(build_series(1, 0) + build_series(2, 0, sensor="b"))
+        assert len(await site.list_alarms()) == 1
+
+
+def write_shape(tmp_path, shape):
+    path = tmp_path / "shapes.ttl"
+    path.write_text(f"PREFIX : <http://example.org/> PREFIX sh: <http://www.w3.org/ns/shacl#> :Shape {shape} .")
+    return {"shapes": [str(path)], "refuse": True}
+
+
+@pytest.mark.parametrize(("value", "error"), [("warm", MalformedRequest), (999, ValidationFailed)])
+async def test_refused_post_changes_nothing(tmp_path, value, error):
+    validation = write_shape(tmp_path, "sh:targetObjectsOf :value ; sh:maxInclusive 100")
+    async with running_site(alarms={"high": HIGH}, validation=validation) as site:
+        quads = site.broker.quads
+        with pytest.raises(error):
+            await site.post(build_series(4, 9, value, 4))
+        assert site.broker.quads == quads
+        await site.post(build_series(4, 9, 4))
+        assert len(await site.list_alarms()) == 1
+
+
+async def test_invalid_state_between_steps_is_passed_over(tmp_path):
+    shape = "sh:targetObjectsOf :value ; sh:property [ sh:path [ sh:inversePath :value ] ; sh:maxCount 1 ]"
+    async with running_site(alarms={"high": HIGH}, validation=write_shape(tmp_path, shape)) as site:
+        changes = await site.record_changes()
+        await site.post(build_series(1, 2, 3, 4) + build_series(5, 2, 6, 7, sensor="b"))
+        assert (changes(), site.observation_count) == ([[1, 5], [3, 6], [4, 7]], 8)
+
+
+@pytest.mark.parametrize("time", ["time", "$time"])
+async def test_repetition_after_a_restart_applies_only_the_remaining_steps(tmp_path, time):
+    input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": time}}
+    sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
+    upload = build_series(1, 9, 2, 10, 3, 11, 4)
+    for failing_value in "10", "4":
+        async with running_site(input_, **sections) as site:
+            with site.failing_writes(inserts(failing_value)), pytest.raises(StoreError):
+                await site.post(upload, "key")
+    async with running_site(input_, **sections) as site:
+        assert [(await site.post(upload, "key")).replayed for _ in range(2)] == [False, True]
+        assert (len(await site.list_alarms()), site.observation_count) == (3, len(upload))
+
+
+async def test_repetition_with_other_settings_skips_no_reading(tmp_path):
+    sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
+    upload = build_series(0, 1, 2, 3)
+    async with running_site(**sections) as site:
+        with site.failing_writes(inserts("2")), pytest.raises(StoreError):
+            await site.post(upload, "key")
+    async with running_site(LONG_FORM | {"each": "$[?@.value > 0]"}, **sections) as site:
+        changes = await site.record_changes()
+        await site.post(upload, "key")
+        assert changes() == [[2], [3]]
+
+
+async def test_later_post_waits_only_for_an_upload_of_its_own_sensor():
+    async with running_site(alarms={"high": HIGH}) as site:
+        changes = await site.record_changes()
+        upload = build_series(*[1] * 250)
+        await asyncio.gather(*map(site.post, [upload, [build_reading("a", 2000, 2)], [build_reading("b", 0, 3)]]))
+        assert (len(changes()), changes()[-2:]) == (252, [[1], [2]])
+
+
+async def test_feed_raises_no_alarm_for_the_past_of_an_unknown_sensor():
+    first = build_series(9, 4, 9, 4)
+    second = first + build_series(9, 4, start=20) + build_series(9, 4, 4, 4, 9, 4, sensor="b")
+    with FeedServer() as feed:
+        feed.document = b"[]"
+        async with running_site(LONG_FORM | {"url": feed.url, "every_s": 0.01}, alarms={"high": HIGH}) as site:
+            await serve(feed, json.dumps(first).encode())
+            assert await site.list_alarms() == []
+            await serve(feed, json.dumps(second).encode())
+            assert await site.list_alarms() == [(sensor, "2024-05-01T00:20:00Z") for sensor in "ab"]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        SILENT,
+        SILENT | {"query": "SELECT ?sensor (MAX(?t) AS ?time) { ?sensor :time ?t } GROUP BY ?sensor"},
+    ],
+)
+async def test_upload_raises_an_alarm_for_silence_only_if_its_last_reading_is_old(rule):
+    async with running_site(alarms={"silent": rule}) as site:
+        await site.post([*build_series(1, 2), *build_series(1, 2, sensor="b"), build_reading("a", NOW_MINUTE, 3)])
+        await site.pass_time(2)
+        assert [sensor for sensor, _ in await site.list_alarms()] == ["b"]
+
+
+async def test_rule_on_recent_values_sees_each_step():
+    rule = HIGH | {"when": '?value > 8 && ?time > NOW() - "PT1H"^^xsd:duration'}
+    async with running_site(alarms={"high": rule}) as site:
+        await site.post(build_series(4, 9, 4, 9, 4, start=NOW_MINUTE - 30))
+        assert len(await site.list_alarms()) == 2
+
+
+async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
+    input_ = packed.LOOKUP_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 200}
+    messages = [("readings", json.dumps([build_reading("abc"[n % 3], n, n)]), 1) for n in range(60)]
+    async with running_site(input_) as site:
+        changes = await site.record_changes()
+        await until(lambda: "SUBACK" in mosquitto.log.read_text())
+        publish.multiple(messages, "127.0.0.1", mosquitto.port)  # this blocks the input, so the messages wait
+        await until(lambda: changes() and 59 in changes()[-1])
+        assert [value for change in changes() for value in change] == list(range(60))
+        assert max(map(len, changes())) == 3
+
+
+@pytest.mark.parametrize("is_one_upload", [False, True])
+async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
+    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
+    messages = [[build_reading(f"s{n}", minute, value) for n in range(350)] for minute, value in enumerate([9, 4])]
+    async with running_site(alarms={"high": HIGH}) as site:
+        await asyncio.gather(*map(site.post, [messages[0] + messages[1]] if is_one_upload else messages))
+        assert len(await site.list_alarms()) == 350
+
+
+async def test_other_clients_do_not_wait_for_the_rules(monkeypatch):
+    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
+    async with running_site(alarms={"high": HIGH}) as site:
+        site.scheduler.stop_clock()  # so that the rule stays behind
+        await site.post([build_reading(f"s{n}", 0, 9) for n in range(150)])
+        waiting_post = asyncio.create_task(site.post([build_reading("s0", 1, 4)]))
+        for _ in range(20):
+            await site.scheduler.submit(Update("INSERT DATA { [] :p 1 }"))
+        assert not waiting_post.done()
+        await site.pass_time(0)
+        await waiting_post
+
+
+async def test_failing_rule_does_not_stop_the_input():
+    async with running_site(alarms={"high": HIGH}) as site:
+        with site.failing_writes(inserts("urn:triplewire:Alarm")):
+            await site.post(build_series(9, 10, 11))
+            assert site.observation_count == 3
+            assert site.broker.core.status().problems["alarms"]
+
+
+async def test_rule_in_the_background_is_reported_and_awaited():
+    async with running_site(alarms={"high": HIGH}, scheduler=READER_PROCESSES, is_in_background=True) as site:
+        assert "scheduler.evaluation_s" in site.broker.core.status().problems["alarms"]
+        await site.post(build_series(9, 4, 9, 4))
+        assert len(await site.list_alarms()) == 2
+
+
+def test_input_waits_for_the_background_only_within_a_budget(monkeypatch):
+    with AutomatedBroker(alarms={"high": HIGH}, scheduler=READER_PROCESSES) as broker:
+        assert not broker.core.status().problems["alarms"]
+        broker.move_subscriptions_to_background()
+        broker.update("INSERT DATA { :a :value 9 ; :time 0 }")
+        assert broker.store.input_order.rules.is_behind()
+        later = rule_watch.time.monotonic() + rule_watch.MAX_BACKGROUND_WAIT_S
+        monkeypatch.setattr(rule_watch, "time", mock.Mock(monotonic=lambda: later))
+        broker.update("INSERT DATA { :b :value 9 ; :time 0 }")
+        assert not broker.store.input_order.rules.is_behind()
+        broker.finish_background_tasks()

@@ -1,0 +1,183 @@
+"""The same readings give the same alarms and the same history, however they are packed, and despite kills."""
+
+from __future__ import annotations
+
+import json
+import random
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+
+import httpx
+import pytest
+from paho.mqtt import publish
+from support import packed_readings as packed
+from support.feeds import FeedServer
+from support.following import update
+from support.kafka_topics import create_topic, produce
+from support.reloading import write_settings
+from support.running import RunningBroker, free_port
+from support.sharing import SharedDatasetCluster
+from support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
+
+READINGS = packed.generate_readings(random.Random(1), 150)
+ALARMS = packed.compute_alarms(READINGS)
+RULES = {
+    "alarms": {"high": packed.DELAYED},
+    "history": {"all": {"query": packed.ROWS, "key": "sensor", "value": "value", "time": "time"}},
+}
+UNFINISHED_ALARMS = "SELECT * { ?a <urn:triplewire:openAlarm>|<urn:triplewire:alarms:high#pendingFor> ?b }"
+POINTS = """PREFIX h: <urn:triplewire:history:>
+    SELECT ?key ?time ?value { SERVICE h:all { [] h:key ?key ; h:time ?time ; h:value ?value } }"""
+
+
+def select(broker, query):
+    response = httpx.get(f"{broker.http}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=60)
+    return [line.split(",") for line in response.raise_for_status().text.split()[1:]]
+
+
+def select_by_sensor(broker, query):
+    return sorted((packed.read_sensor(key), *rest) for key, *rest in select(broker, query))
+
+
+def wait_for_more_alarms(broker):
+    wanted_count = min(len(select(broker, packed.ALARMS)) + 5, len(ALARMS))
+    wait_until(lambda: len(select(broker, packed.ALARMS)) >= wanted_count, 120)
+
+
+def assert_equal_to_model(broker, *, has_observations):
+    points = sorted((each["id"], each["time"], str(each["value"])) for each in READINGS)
+    last_times = sorted({sensor: time for sensor, time, _ in points}.items())
+    wait_until(lambda: select_by_sensor(broker, "SELECT * { ?key :time ?time }") == last_times, 240)
+    wait_until(lambda: not select(broker, UNFINISHED_ALARMS))
+    assert select_by_sensor(broker, packed.ALARMS) == ALARMS
+    assert select_by_sensor(broker, POINTS) == points
+    if has_observations:
+        assert sorted(select(broker, "SELECT ?time { [] :observedAt ?time }")) == [[each["time"]] for each in READINGS]
+
+
+def write_config(path, **sections):
+    write_settings(path, {"sparql": {"prefixes": {"": "http://example.org/"}}, **sections})
+    return f"--config={path}"
+
+
+class Site:
+    """A broker that keeps its port when it is killed and started again."""
+
+    def __init__(self, folder, leader=None, **sections):
+        folder.mkdir(exist_ok=True)
+        config = write_config(folder / "broker.toml", **sections)
+        dataset = f"--follow={leader.http}" if leader else f"--data={folder}/data"
+        self._arguments = [config, dataset, f"--http-port={free_port()}"]
+        self._start()
+        update(self, packed.REGISTER)
+
+    def _start(self):
+        self._broker = RunningBroker.start(*self._arguments, memory=False)
+        self.http = self._broker.http
+
+    def kill_while_busy(self, count=2):
+        for _ in range(count):
+            wait_for_more_alarms(self)
+            self._broker.kill()
+            self._start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self._broker.kill()
+
+
+def publish_all(mosquitto, messages):
+    wait_until(lambda: "SUBACK" in mosquitto.log.read_text(), 120)
+    publish.multiple([("readings", json.dumps(each), 1) for each in messages], "127.0.0.1", mosquitto.port)
+
+
+@pytest.mark.parametrize(
+    ("form", "pack", "batch"),
+    [
+        ("long", packed.pack_singly, 1),
+        ("lookup", packed.pack_singly, 200),
+        ("lookup", packed.pack_as_uploads, 1),
+        ("long", packed.pack_as_uploads, 200),
+        ("short", packed.pack_as_uploads, 200),
+    ],
+)
+def test_mqtt(tmp_path, mosquitto, form, pack, batch):
+    input_ = packed.FORMS[form] | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": batch}
+    with Site(tmp_path, inputs={"a": input_}, **RULES) as site, ThreadPoolExecutor() as pool:
+        publishing = pool.submit(publish_all, mosquitto, pack(random.Random(2), READINGS))
+        site.kill_while_busy()
+        publishing.result()
+        assert_equal_to_model(site, has_observations=form != "short")
+
+
+@pytest.mark.parametrize("form", ["long", "short"])
+def test_posts(tmp_path, form):
+    def post_all():
+        for number, message in enumerate(packed.pack_as_uploads(random.Random(3), READINGS, sizes=(60, 200))):
+            headers = {"Idempotency-Key": f"upload-{number}"}
+            for _ in range(1200):
+                with suppress(httpx.TransportError):
+                    httpx.post(f"{site.http}/inputs/a", json=message, headers=headers, timeout=120).raise_for_status()
+                    break
+                time.sleep(0.1)
+
+    input_ = packed.FORMS[form] | {"receive": True}
+    with Site(tmp_path, inputs={"a": input_}, **RULES) as site, ThreadPoolExecutor() as pool:
+        posting = pool.submit(post_all)
+        site.kill_while_busy()
+        posting.result()
+        assert_equal_to_model(site, has_observations=form != "short")
+
+
+@pytest.mark.parametrize("form", ["long", "short"])
+def test_feed(tmp_path, form):
+    def serve_all():
+        for document in packed.pack_as_feed(random.Random(4), READINGS):
+            feed.document = json.dumps(document).encode()
+            wait_until(feed.has_more_requests(4), 120)  # each kill can interrupt one of them
+
+    with FeedServer() as feed:
+        feed.document = b"[]"
+        input_ = packed.FORMS[form] | {"url": feed.url, "every_s": 0.01}
+        with Site(tmp_path, inputs={"a": input_}, **RULES) as site, ThreadPoolExecutor() as pool:
+            serving = pool.submit(serve_all)
+            site.kill_while_busy()
+            serving.result()
+            assert_equal_to_model(site, has_observations=False)  # each document repeats its observations
+
+
+def test_input_on_a_follower(tmp_path, mosquitto):
+    input_ = packed.LOOKUP_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 200}
+    input_["directory"] = str(tmp_path / "state")
+    with ExitStack() as stack:
+        leader = stack.enter_context(Site(tmp_path / "leader", **RULES))
+        follower = stack.enter_context(Site(tmp_path / "follower", leader, inputs={"a": input_}))
+        publish_all(mosquitto, packed.pack_as_uploads(random.Random(5), READINGS))
+        leader.kill_while_busy(1)
+        follower.kill_while_busy(1)
+        assert_equal_to_model(leader, has_observations=True)
+
+
+def test_kafka_input_with_a_takeover(tmp_path, kafka):
+    cluster = SharedDatasetCluster(kafka)
+    topic = f"{cluster.topic}-readings"
+    create_topic(kafka, topic, 1)
+    input_ = packed.LONG_FORM | {"url": f"kafka://{kafka.address}/{topic}", "batch": 200}
+    settings = [*cluster.settings, write_config(tmp_path / "broker.toml", inputs={"a": input_}, **RULES)]
+    try:
+        for name in "first", "second":
+            cluster.settings = [*settings, f"--set=store.history_directory={tmp_path / name}"]
+            cluster.start()
+        writer = cluster.writer()
+        messages = packed.pack_as_uploads(random.Random(6), READINGS, sizes=(1, 1, 100))
+        produce(kafka, topic, [{"value": json.dumps(each).encode()} for each in messages])
+        wait_for_more_alarms(writer)
+        cluster.kill(writer)
+        assert_equal_to_model(cluster.writer(), has_observations=True)
+    finally:
+        cluster.stop()
