@@ -20,6 +20,10 @@ VALUE = NamedNode(f"{NAMESPACE}value")
 SEEN_AT = NamedNode(f"{NAMESPACE}seenAt")
 SEEN_BY = NamedNode(f"{NAMESPACE}seenBy")
 CLEARED_AT = NamedNode(f"{NAMESPACE}clearedAt")
+ENDED_AT = NamedNode(f"{NAMESPACE}endedAt")
+MISSING_SINCE = NamedNode(f"{NAMESPACE}missingSince")
+SEEN_BEFORE_MISSING = NamedNode(f"{NAMESPACE}seenBeforeMissing")
+SEEN_WHILE_MISSING = NamedNode(f"{NAMESPACE}seenWhileMissing")
 OPEN_ALARM = NamedNode(f"{NAMESPACE}openAlarm")
 # Links a rule to the graph of its alarms. The triple is stored in that same graph, so a copy of the graph can be
 # recognized: there, the triple names a different graph.

@@ -5,6 +5,9 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
+from triplewire.broker.automation.alarms.rule import build_acknowledge_update
+from triplewire.broker.config import Config, build_section
+
 from .automation import AutomatedBroker
 from .clocked import SECOND, START, time_literal
 
@@ -34,7 +37,8 @@ class AlarmBroker(AutomatedBroker):
         self.update(format_reading(sensor, value, time_literal((self.now - START) / SECOND - age_s)))
 
     def acknowledge_all(self):
-        self.update(f"{TW} INSERT {{ ?alarm tw:seenAt {time_literal(0)} }} WHERE {{ ?alarm a tw:Alarm }}")
+        """Run the built-in update without a value for its variable, so that it matches every alarm."""
+        self.update(build_acknowledge_update(build_section(Config, self._settings)).update)
 
     @property
     def open_keys(self):

@@ -6,7 +6,15 @@ import contextlib
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.alarm_terms import ALARM, CLEARED_AT, SEEN_AT, SEEN_BY, RuleTerms
+from triplewire.broker.alarm_terms import (
+    ALARM,
+    CLEARED_AT,
+    MISSING_SINCE,
+    SEEN_AT,
+    SEEN_BY,
+    SEEN_WHILE_MISSING,
+    RuleTerms,
+)
 from triplewire.broker.automation.expiry_rule import ExpiryRule, parse_iri_setting
 from triplewire.broker.automation.trigger_update import TriggerUpdate
 from triplewire.broker.config import Config, NamedUpdateConfig, RetentionConfig
@@ -59,8 +67,8 @@ class AlarmRule:
         if not self.query.is_condition_always_met():
             return []
         return [
-            f"{self.path}: every row of `query` meets `when`, so an alarm ends only after it is acknowledged; "
-            "for an all-clear, let the query also list the keys that are normal"
+            f"{self.path}: every row of `query` meets `when`, so an alarm ends only if it is acknowledged after its "
+            "row has gone; for an all-clear, let the query also list the keys that are normal"
         ]
 
 
@@ -88,7 +96,7 @@ class _AlarmExpiryRule(ExpiryRule):
 def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
     """Return the settings of the named update that acknowledges an alarm of any rule.
 
-    Acknowledging the same alarm again changes nothing.
+    Acknowledging the same alarm again changes nothing, unless its key has no row, in which case the alarm ends.
     """
     graphs: dict[SourceGraph, None] = {}
     for name, section in config.alarms.items():
@@ -97,16 +105,25 @@ def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
                 graphs[_parse_graph(name, config)] = None
     operations: list[str] = []
     for graph in graphs:
-        acknowledgment = format_in_graph(graph, f"?alarm {SEEN_AT} ?now ; {SEEN_BY} ?me")
-        is_alarm = format_in_graph(graph, f"?alarm a {ALARM}")
-        is_seen = format_in_graph(graph, f"?alarm {SEEN_AT} ?earlier")
-        where = f"{is_alarm} FILTER NOT EXISTS {{ {is_seen} }} BIND(NOW() AS ?now)"
-        operation = f"INSERT {{ {acknowledgment} }} WHERE {{ {where} }}"
         # With `sparql.union_default_graph`, the default graph also matches the other graphs' alarms, so it comes last.
-        operations.insert(0 if isinstance(graph, NamedNode) else len(operations), operation)
+        operations.insert(0 if isinstance(graph, NamedNode) else len(operations), _format_acknowledgment(graph))
     if not operations:
         return NamedUpdateConfig()
     return NamedUpdateConfig(update=" ;\n".join(operations), types={"alarm": "iri"}, caller="me")
+
+
+def _format_acknowledgment(graph: SourceGraph) -> str:
+    def format_triples(properties: str) -> str:
+        return format_in_graph(graph, f"?alarm {properties}")
+
+    is_alarm = format_triples(f"a {ALARM}")
+    acknowledgment = format_triples(f"{SEEN_AT} ?now ; {SEEN_BY} ?me")
+    is_seen = format_triples(f"{SEEN_AT} ?earlier")
+    is_missing = format_triples(f"{MISSING_SINCE} ?missingSince")
+    dismissal = format_triples(f"{SEEN_WHILE_MISSING} true")
+    return f"""
+        INSERT {{ {acknowledgment} }} WHERE {{ {is_alarm} FILTER NOT EXISTS {{ {is_seen} }} BIND(NOW() AS ?now) }} ;
+        INSERT {{ {dismissal} }} WHERE {{ {is_missing} FILTER NOT EXISTS {{ {dismissal} }} }}"""
 
 
 def _load_update(text: str, config: Config) -> TriggerUpdate:

@@ -21,6 +21,11 @@ and the rule cannot tell which of them ended the condition. All of those rows mu
 The delay also expires by the broker's clock, in case no further reading arrives. That timer starts when the broker
 notices the row. If it started at the row's own time, every short peak in a backlog would raise an alarm at once.
 
+An open alarm whose key has no row gets `tw:missingSince`, and ends only if it is acknowledged after that. The order of
+the two is stored in flags, because clocks can be wrong. `tw:seenBeforeMissing` says that the first acknowledgment does
+not count, and a further one adds `tw:seenWhileMissing`. *clear* also maintains these triples, since another step that
+reads the rows would add to the cost of every reading.
+
 The state is in triples whose subject is the alarm, because updates often replace all triples of a key. The one
 exception is `tw:openAlarm`, which no step relies on, and which a further step, *relink*, restores.
 """
@@ -36,6 +41,8 @@ from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .query import NO_VALUE, AlarmQuery
+
+_EARLIEST_TIME = f'"0001-01-01T00:00:00Z"^^<{XSD}dateTime>'
 
 
 def format_in_graph(graph: SourceGraph, triples: str) -> str:
@@ -124,30 +131,36 @@ class StepWriter:
         )
 
     def _write_clear(self) -> str:
-        query = self._query
-        is_normal = f"!{query.format_when()}"
-        if until := query.format_until():
-            # A row that meets both conditions would raise the next alarm at once.
-            is_normal = f"{until} && COALESCE({is_normal}, true)"
-        is_open = self._format_is_open()
-        is_seen = self._format_state({alarm_terms.SEEN_AT: query.create_variable("seenAt")})
-        now = query.create_variable("now")
-        is_abnormal = query.create_variable("isAbnormal")
-        # An alarm has a group only if its key has a row, or if it has been acknowledged.
+        create_variable = self._query.create_variable
+        alarm = self._alarm
+        has_rows, is_normal, last_time = map(create_variable, ["hasRows", "isNormal", "lastTime"])
+        missing_since, seen_at, seen_before, seen_while = map(create_variable, ["missing", "seenAt", "before", "while"])
+        is_over, ended_at, was_seen, now = map(create_variable, ["isOver", "endedAt", "wasSeen", "now"])
+        # These stand for the alarm if it ends, or if it has lost its rows. If a row has returned, both are unbound.
+        cleared, lost = map(create_variable, ["cleared", "lost"])
+        missing_state = {
+            alarm_terms.MISSING_SINCE: missing_since,
+            alarm_terms.SEEN_BEFORE_MISSING: seen_before,
+            alarm_terms.SEEN_WHILE_MISSING: seen_while,
+        }
+        state = missing_state | {alarm_terms.SEEN_AT: seen_at, alarm_terms.SINCE: self._since}
+        is_dismissed = f"BOUND({missing_since}) && (BOUND({seen_while}) || BOUND({seen_at}) && !BOUND({seen_before}))"
         return self._format_update(
-            delete=f"{is_open} {self._format_link()}",
-            insert=self._format_state({alarm_terms.CLEARED_AT: now}),
+            delete=f"""
+                {self._format_is_open(cleared)} {self._format_link(cleared)} {self._format_state(missing_state)}""",
+            insert=f"""
+                {self._format_state({alarm_terms.CLEARED_AT: now, alarm_terms.ENDED_AT: ended_at}, cleared)}
+                {self._format_state({alarm_terms.MISSING_SINCE: now, alarm_terms.SEEN_BEFORE_MISSING: was_seen}, lost)}
+                """,
             where=f"""
-                {is_open}
-                {{
-                    SELECT {self._alarm} {{
-                        {{ {is_open} {is_seen} }} UNION {{
-                            {is_open} {self._format_rows()}
-                            BIND(IF(COALESCE({is_normal}, false), {NO_VALUE}, true) AS {is_abnormal})
-                        }}
-                    }}
-                    GROUP BY {self._alarm} HAVING(COUNT({is_abnormal}) = 0)
-                }}
+                {self._format_is_open()} {self._format_row_summary(has_rows, is_normal, last_time)}
+                {self._format_optional_state(state)}
+                BIND(IF({has_rows}, {is_normal}, {is_dismissed}) AS {is_over})
+                FILTER({is_over} || {has_rows} = BOUND({missing_since}))
+                BIND(IF({is_over}, {alarm}, {NO_VALUE}) AS {cleared})
+                BIND(IF({is_over} || {has_rows}, {NO_VALUE}, {alarm}) AS {lost})
+                BIND(IF({last_time} > {self._since}, {last_time}, {NO_VALUE}) AS {ended_at})
+                BIND(IF(BOUND({seen_at}), true, {NO_VALUE}) AS {was_seen})
                 BIND(NOW() AS {now})""",
         )
 
@@ -174,9 +187,37 @@ class StepWriter:
         patterns.append(f'BIND(IRI(CONCAT("{self._terms.alarm_prefix}", STRUUID())) AS {self._alarm})')
         return " ".join(patterns)
 
+    def _format_row_summary(self, has_rows: str, is_normal: str, last_time: str) -> str:
+        """Return a pattern that says whether each open alarm has rows, whether all are normal, and their last time."""
+        query = self._query
+        condition = f"!{query.format_when()}"
+        if until := query.format_until():
+            # A row that meets both conditions would raise the next alarm at once.
+            condition = f"{until} && COALESCE({condition}, true)"
+        is_abnormal = query.create_variable("isAbnormal")
+        columns = f"(COUNT(*) > 1 AS {has_rows}) (COUNT({is_abnormal}) = 0 AS {is_normal})"
+        if query.time:
+            # Without the times of abnormal rows, a further high reading does not change the summary.
+            is_usable = f"!BOUND({is_abnormal}) && COALESCE({self._format_has_time()}, false)"
+            columns += f" (MAX(IF({is_usable}, {query.time}, {_EARLIEST_TIME})) AS {last_time})"
+        is_open = self._format_is_open()
+        return f"""{{
+            SELECT {self._alarm} {columns} {{
+                {{ {is_open} }} UNION {{
+                    {is_open} {self._format_rows()}
+                    BIND(IF(COALESCE({condition}, false), {NO_VALUE}, true) AS {is_abnormal})
+                }}
+            }}
+            GROUP BY {self._alarm}
+        }}"""
+
     def _format_pending_alarms(self) -> str:
-        first_value = self._format_state({self._terms.pending_value: self._first_value})
-        return f"{self._format_pending_template(value='')} OPTIONAL {{ {first_value} }}"
+        first_value = self._format_optional_state({self._terms.pending_value: self._first_value})
+        return f"{self._format_pending_template(value='')} {first_value}"
+
+    def _format_optional_state(self, variables_by_property: dict[NamedNode, str]) -> str:
+        patterns = [self._format_state({property_: name}) for property_, name in variables_by_property.items()]
+        return " ".join(f"OPTIONAL {{ {pattern} }}" for pattern in patterns)
 
     def _format_has_time(self) -> str:
         return f"sameTerm(DATATYPE({self._query.time}), <{XSD}dateTime>)"
@@ -197,8 +238,8 @@ class StepWriter:
         pairs = [f"{property_} {object_}" for property_, object_ in objects_by_property.items() if object_]
         return format_in_graph(self._graph, f"{alarm or self._alarm} {' ; '.join(pairs)}")
 
-    def _format_is_open(self) -> str:
-        return self._format_state({self._terms.open_for: self._query.key})
+    def _format_is_open(self, alarm: str = "") -> str:
+        return self._format_state({self._terms.open_for: self._query.key}, alarm)
 
     def _format_link(self, alarm: str = "") -> str:
         return format_in_graph(self._graph, f"{self._query.key} {alarm_terms.OPEN_ALARM} {alarm or self._alarm}")

@@ -10,7 +10,17 @@ from typing import Any, NamedTuple
 
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.alarm_terms import CLEARED_AT, OPEN_ALARM, RULE, STORED_IN, RuleTerms, get_graph_iri
+from triplewire.broker.alarm_terms import (
+    CLEARED_AT,
+    MISSING_SINCE,
+    OPEN_ALARM,
+    RULE,
+    SEEN_BEFORE_MISSING,
+    SEEN_WHILE_MISSING,
+    STORED_IN,
+    RuleTerms,
+    get_graph_iri,
+)
 from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.model import QuadMatcher
 from triplewire.broker.sparql.now import format_date_time
@@ -43,7 +53,8 @@ class StoredAlarms:
         now = Literal(format_date_time(now_ns), datatype=NamedNode(f"{XSD}dateTime"))
         changes = QuadChanges(self._list_pending_quads(), [])
         for alarm in self._list_alarms(self._terms.open_for):
-            changes.deleted.extend(self._match(alarm, self._terms.open_for, None))
+            for property_ in (self._terms.open_for, MISSING_SINCE, SEEN_BEFORE_MISSING, SEEN_WHILE_MISSING):
+                changes.deleted.extend(self._match(alarm, property_, None))
             changes.deleted.extend(self._match(None, OPEN_ALARM, alarm))
             changes.inserted.append(Quad(alarm, CLEARED_AT, now, self._graph))
         return changes

@@ -63,7 +63,8 @@ class Alarm:
     value: object
     noticed_s: int = field(default=0, compare=False)
     cleared_s: int | None = None
-    is_seen: bool = field(default=False, compare=False)
+    ended_s: int | None = None
+    is_missing: bool = False
 
 
 class Model:
@@ -105,7 +106,7 @@ class Model:
                 if name in self.rules:
                     self._judge(name, key)
                 elif (name, key) in self.open:
-                    self.open.pop((name, key)).cleared_s = self.now_s
+                    self.clear(self.open[name, key])
 
     def _judge(self, name, key):
         rule, rows = self.rules[name], self.list_rows(name, key)
@@ -121,8 +122,17 @@ class Model:
                 self.alarms.append(alarm)
             elif not abnormal:
                 del self.pending[name, key]
-        if (alarm := self.open.get((name, key))) and all(row.is_normal for row in rows) and (rows or alarm.is_seen):
-            self.open.pop((name, key)).cleared_s = self.now_s
+        if alarm := self.open.get((name, key)):
+            alarm.is_missing = not rows
+            if rows and all(row.is_normal for row in rows):
+                self.clear(alarm)
+                if rule.has_time and rows[0].time_s > alarm.since_s:
+                    alarm.ended_s = rows[0].time_s
+
+    def clear(self, alarm):
+        del self.open[alarm.rule, alarm.key]
+        alarm.cleared_s = self.now_s
+        alarm.is_missing = False
 
 
 class Scenario:
@@ -200,10 +210,14 @@ class Scenario:
         self.send(f"DELETE WHERE {{ :{sensor} :t ?t ; :at ?at }}")
 
     def acknowledge(self):
-        for alarm in self.model.open.values():
-            alarm.is_seen = True
-        update = f"INSERT {{ ?alarm tw:seenAt {time_literal(0)} }} WHERE {{ ?key tw:openAlarm ?alarm }}"
-        self.send(f"{TW} {update} ; WITH :alarms {update}")
+        if not self.model.open:
+            return
+        print("acknowledged")
+        for alarm in list(self.model.open.values()):
+            if alarm.is_missing:
+                self.model.clear(alarm)
+        with self.perhaps_killed(safe_write_count=1):
+            self.broker.acknowledge_all()
 
     def reload(self):
         name = self.rng.choice(list(QUERIES))
@@ -216,8 +230,10 @@ class Scenario:
 
     def check(self):
         pattern = """?alarm tw:rule ?rule ; tw:about ?key ; tw:since ?since ; tw:value ?value
-            OPTIONAL { ?alarm tw:clearedAt ?end }"""
-        columns = '?rule ?key ?since ?value (COALESCE(?end, "open") AS ?cleared)'
+            OPTIONAL { ?alarm tw:clearedAt ?clearedAt } OPTIONAL { ?alarm tw:endedAt ?endedAt }
+            OPTIONAL { ?alarm tw:missingSince ?missingSince }"""
+        columns = """?rule ?key ?since ?value (COALESCE(?clearedAt, "-") AS ?cleared) (COALESCE(?endedAt, "-") AS ?ended)
+            (BOUND(?missingSince) AS ?missing)"""
         stored = [
             parse_alarm(row) for row in self.broker.select(f"{TW} SELECT {columns} {{ {in_any_graph(pattern)} }}")
         ]
@@ -230,18 +246,20 @@ class Scenario:
 
 
 def parse_alarm(row):
-    rule, key, since, value, cleared = row.split()
+    rule, key, since, value, cleared, ended, missing = row.split()
     value = TEXT if f'"{value}"' == TEXT else Fraction(value)
-    cleared_s = None if cleared == "open" else parse_second(cleared)
-    return Alarm(rule.rpartition(":")[2], key, parse_second(since), value, cleared_s=cleared_s)
+    ends = {"cleared_s": parse_second(cleared), "ended_s": parse_second(ended)}
+    return Alarm(rule.rpartition(":")[2], key, parse_second(since), value, is_missing=missing == "true", **ends)
 
 
 def parse_second(text):
+    if text == "-":
+        return None
     return int(datetime.fromisoformat(text).timestamp()) - START // SECOND
 
 
 def get_sort_key(alarm):
-    return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s), str(alarm.value)
+    return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s), str(alarm.ended_s), str(alarm.value)
 
 
 @pytest.mark.parametrize("seed", slow_after(2, range(15)))
@@ -252,8 +270,8 @@ def test_alarms_equal_those_of_the_model(seed, tmp_path):
         scenario.pass_time: 6,
         scenario.report_backlog: 3,
         scenario.change_limits: 2,
-        scenario.delete_reading: 1,
-        scenario.acknowledge: 1,
+        scenario.delete_reading: 2,
+        scenario.acknowledge: 3,
         scenario.reload: 2,
     }
     try:

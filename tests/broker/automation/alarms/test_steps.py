@@ -28,11 +28,12 @@ def test_alarm_stores_its_rule_key_start_value_and_end():
         assert broker.open_keys == ["a"]
         broker.report(29)
         assert broker.open_keys == ["a"]
-        broker.report(28)
+        broker.report(28, age_s=10)
         assert broker.open_keys == []
         assert broker.select(f"{TW} SELECT ?p ?o {{ ?alarm a tw:Alarm ; ?p ?o FILTER(?p != rdf:type) }}") == [
             "urn:triplewire:about a",
             "urn:triplewire:clearedAt 2027-01-15T08:01:00Z",
+            "urn:triplewire:endedAt 2027-01-15T08:00:50Z",
             "urn:triplewire:rule urn:triplewire:alarms:warm",
             "urn:triplewire:since 2027-01-15T07:59:55Z",
             "urn:triplewire:value 33",
@@ -134,13 +135,34 @@ def test_time_that_is_text_is_reported_and_the_clock_ends_the_delay():
         assert broker.select(f"{TW} SELECT ?since {{ :a tw:openAlarm/tw:since ?since }}") == ["2027-01-15T08:00:00Z"]
 
 
-def test_alarm_of_a_deleted_key_stays_open_until_it_is_acknowledged():
+def test_own_update_that_only_stores_the_time_ends_the_alarm_of_a_deleted_key():
     with start(TOO_WARM) as broker:
         broker.report(31)
         broker.update("DELETE WHERE { :a ?p ?o }")
         assert broker.open_keys == ["a"]
-        broker.acknowledge_all()
+        broker.update(f"{TW} INSERT {{ ?alarm tw:seenAt {time_literal(-5)} }} WHERE {{ ?alarm a tw:Alarm }}")
         assert (broker.open_keys, broker.counts) == ([], (1, 1))
+
+
+@pytest.mark.parametrize("graph", ["", ":alarms"])
+def test_acknowledged_alarm_outlasts_its_row_until_it_is_acknowledged_again(graph):
+    with start(TOO_WARM | {"graph": graph}) as broker:
+        for _ in range(2):
+            broker.report(31)
+            broker.acknowledge_all()
+            broker.update("DELETE WHERE { :a :t ?t }")
+            assert broker.counts == (1, 0)
+        broker.acknowledge_all()
+        assert broker.counts == (1, 1)
+
+
+def test_acknowledgment_does_not_count_if_the_row_returns_before_the_rule_runs():
+    with start(TOO_WARM) as broker:
+        broker.report(31)
+        broker.update("DELETE WHERE { :a :t ?t }")
+        broker.update(f"{TW} INSERT {{ ?alarm tw:seenWhileMissing true . :a :t 31 }} WHERE {{ ?alarm a tw:Alarm }}")
+        broker.update("DELETE WHERE { :a :t ?t }")
+        assert broker.counts == (1, 0)
 
 
 def test_readings_that_replace_all_triples_of_the_key_raise_one_alarm(caplog):
@@ -204,7 +226,10 @@ def test_alarms_of_many_keys_are_written_together(graph):
         sensors = " ".join(f":s{number} :limit 30, 35 ; :t 40 ; :at {time_literal(0)} ." for number in range(200))
         broker.update(f"INSERT DATA {{ {sensors} }}")
         broker.advance(60)
-        broker.update("DELETE { ?s :t 40 } INSERT { ?s :t 20 } WHERE { ?s :t 40 }")
+        broker.update("DELETE WHERE { ?s :t 40 }")
+        broker.advance()
+        broker.update("INSERT { ?s :t 20 } WHERE { ?s :at ?at }")
+        broker.advance()
         assert broker.counts == (200, 200)
         assert broker.core.status().report["alarms"]["runs"] < 30
 
