@@ -17,6 +17,7 @@ RULE = NamedNode(f"{NAMESPACE}rule")
 ABOUT = NamedNode(f"{NAMESPACE}about")
 SINCE = NamedNode(f"{NAMESPACE}since")
 VALUE = NamedNode(f"{NAMESPACE}value")
+UNIT = NamedNode(f"{NAMESPACE}unit")
 SEEN_AT = NamedNode(f"{NAMESPACE}seenAt")
 SEEN_BY = NamedNode(f"{NAMESPACE}seenBy")
 CLEARED_AT = NamedNode(f"{NAMESPACE}clearedAt")
@@ -41,7 +42,7 @@ class RuleTerms(NamedTuple):
         alarm_prefix: The start of the IRIs of the rule's alarms.
         open_for: The property from an open alarm to its key.
         pending_for: The property from a pending alarm to its key.
-        pending_since, pending_value: The time and the value of the row that has made an alarm pending.
+        pending_since, pending_value, pending_unit: These describe the row that has made an alarm pending.
         noticed_at: The time at which the broker saw that row.
     """
 
@@ -51,6 +52,7 @@ class RuleTerms(NamedTuple):
     pending_for: NamedNode
     pending_since: NamedNode
     pending_value: NamedNode
+    pending_unit: NamedNode
     noticed_at: NamedNode
 
     @classmethod
@@ -64,6 +66,7 @@ class RuleTerms(NamedTuple):
             pending_for=NamedNode(f"{iri}#pendingFor"),
             pending_since=NamedNode(f"{iri}#pendingSince"),
             pending_value=NamedNode(f"{iri}#pendingValue"),
+            pending_unit=NamedNode(f"{iri}#pendingUnit"),
             noticed_at=NamedNode(f"{iri}#noticedAt"),
         )
 

@@ -18,6 +18,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
 
 from .text_values import format_text_test
+from .units import format_unit_triples
 
 NO_VALUE = "COALESCE()"  # an expression that always fails (SPARQL 1.1 Query, 17.4.1.3)
 
@@ -139,6 +140,18 @@ class AlarmQuery:
             start = parsed.token_start_offsets[parsed.normalized_token_texts.index("FROM")]
             rewriter.replace(start, max(graph.end_offset for graph in graphs), "")
         return f"{{ {rewriter.text_between(select.form_keyword_and_template_span[0], len(parsed.text))} }}"
+
+    def format_unit(self, unit: str) -> str:
+        """Return a pattern that binds `unit` if a row's `value` has exactly one, or an empty string if it has none."""
+        if not (pattern := self._format_unit_pattern(unit)):
+            return ""
+        other = self.create_variable("otherUnit")
+        has_other = f"{self._format_unit_pattern(other)} FILTER(!sameTerm({other}, {unit}))"
+        return f"OPTIONAL {{ {pattern} FILTER NOT EXISTS {{ {has_other} }} }}"
+
+    def _format_unit_pattern(self, unit: str) -> str:
+        triples = format_unit_triples(self._query.syntax_tree, self._columns, self.value, unit)
+        return f"GRAPH {self._graph_of_patterns} {{ {triples} }}" if triples and self._graph_of_patterns else triples
 
     def format_when(self) -> str:
         """Return the expression `when`, in brackets."""

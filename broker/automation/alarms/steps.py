@@ -32,6 +32,8 @@ exception is `tw:openAlarm`, which no step relies on, and which a further step, 
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from pyoxigraph import NamedNode
 
 from triplewire.broker import alarm_terms
@@ -50,6 +52,13 @@ def format_in_graph(graph: SourceGraph, triples: str) -> str:
     return f"GRAPH {graph} {{ {triples} }}" if isinstance(graph, NamedNode) else f"{triples} ."
 
 
+class _Reading(NamedTuple):
+    """The variables of a value and its unit. An empty string stands for none."""
+
+    value: str = ""
+    unit: str = ""
+
+
 class StepWriter:
     """A writer of the SPARQL updates of one rule."""
 
@@ -61,7 +70,10 @@ class StepWriter:
         self._alarm = query.create_variable("alarm")
         self._since = query.create_variable("since")
         self._noticed_at = query.create_variable("noticedAt")
-        self._first_value = query.create_variable("firstValue")
+        unit = query.create_variable("unit")
+        self._unit_pattern = query.format_unit(unit)
+        self._reading = _Reading(query.value, unit if self._unit_pattern else "")
+        self._first_reading = _Reading(query.create_variable("firstValue"), query.create_variable("firstUnit"))
 
     def write_steps(self) -> dict[str, str]:
         """Return the update of each step, by the step's name."""
@@ -85,23 +97,23 @@ class StepWriter:
 
     def _write_notice(self) -> str:
         return self._format_update(
-            insert=f"{self._format_pending_template(self._query.value)} {self._format_stored_in()}",
+            insert=f"{self._format_pending_template(self._reading)} {self._format_stored_in()}",
             where=f"{self._format_new_alarms()} BIND(NOW() AS {self._noticed_at})",
         )
 
     def _write_raise_without_delay(self) -> str:
         return self._format_update(
-            insert=f"{self._format_alarm_template(self._query.value)} {self._format_stored_in()}",
+            insert=f"{self._format_alarm_template(self._reading)} {self._format_stored_in()}",
             where=self._format_new_alarms(),
         )
 
     def _write_raise(self) -> str:
         is_due = f"{self._noticed_at} + {self._format_delay()} <= NOW() || {self._format_has_lasted()}"
         return self._format_update(
-            delete=self._format_pending_template(self._first_value),
-            insert=self._format_alarm_template(self._query.value),
+            delete=self._format_pending_template(self._first_reading),
+            insert=self._format_alarm_template(self._reading),
             where=f"""
-                {self._format_pending_alarms()} {self._format_rows()}
+                {self._format_pending_alarms()} {self._format_rows()} {self._unit_pattern}
                 FILTER{self._query.format_when()} FILTER({is_due})""",
         )
 
@@ -112,8 +124,8 @@ class StepWriter:
         # The first branch of the UNION ensures that GROUP BY has a group even for a key without rows.
         # If `raised` stays unbound, no alarm is inserted, because INSERT skips triples with an unbound variable.
         return self._format_update(
-            delete=self._format_pending_template(self._first_value),
-            insert=self._format_alarm_template(self._first_value, raised),
+            delete=self._format_pending_template(self._first_reading),
+            insert=self._format_alarm_template(self._first_reading, raised),
             where=f"""
                 {self._format_pending_alarms()}
                 {{
@@ -176,7 +188,7 @@ class StepWriter:
     def _format_new_alarms(self) -> str:
         """Return a pattern for the rows that meet `when` although their key has no alarm, each with a new alarm."""
         query = self._query
-        patterns = [self._format_rows(), f"FILTER{query.format_when()}"]
+        patterns = [self._format_rows(), self._unit_pattern, f"FILTER{query.format_when()}"]
         for state in (self._terms.open_for, self._terms.pending_for):
             other_alarm = format_in_graph(self._graph, f"[] {state} {query.key}")
             patterns.append(f"FILTER NOT EXISTS {{ {other_alarm} }}")
@@ -212,8 +224,9 @@ class StepWriter:
         }}"""
 
     def _format_pending_alarms(self) -> str:
-        first_value = self._format_optional_state({self._terms.pending_value: self._first_value})
-        return f"{self._format_pending_template(value='')} {first_value}"
+        value, unit = self._first_reading
+        first_reading = self._format_optional_state({self._terms.pending_value: value, self._terms.pending_unit: unit})
+        return f"{self._format_pending_template(_Reading())} {first_reading}"
 
     def _format_optional_state(self, variables_by_property: dict[NamedNode, str]) -> str:
         patterns = [self._format_state({property_: name}) for property_, name in variables_by_property.items()]
@@ -247,24 +260,26 @@ class StepWriter:
     def _format_stored_in(self) -> str:
         return format_in_graph(self._graph, f"{self._terms.rule} {alarm_terms.STORED_IN} {get_graph_iri(self._graph)}")
 
-    def _format_pending_template(self, value: str) -> str:
+    def _format_pending_template(self, reading: _Reading) -> str:
         terms = self._terms
         return self._format_state(
             {
                 terms.pending_for: self._query.key,
                 terms.pending_since: self._since,
                 terms.noticed_at: self._noticed_at,
-                terms.pending_value: value,
+                terms.pending_value: reading.value,
+                terms.pending_unit: reading.unit,
             }
         )
 
-    def _format_alarm_template(self, value: str, alarm: str = "") -> str:
+    def _format_alarm_template(self, reading: _Reading, alarm: str = "") -> str:
         objects_by_property = {
             NamedNode(f"{RDF}type"): str(alarm_terms.ALARM),
             alarm_terms.RULE: str(self._terms.rule),
             alarm_terms.ABOUT: self._query.key,
             alarm_terms.SINCE: self._since,
-            alarm_terms.VALUE: value,
+            alarm_terms.VALUE: reading.value,
+            alarm_terms.UNIT: reading.unit,
             self._terms.open_for: self._query.key,
         }
         return f"{self._format_state(objects_by_property, alarm)} {self._format_link(alarm)}"

@@ -232,8 +232,8 @@ class Scenario:
         pattern = """?alarm tw:rule ?rule ; tw:about ?key ; tw:since ?since ; tw:value ?value
             OPTIONAL { ?alarm tw:clearedAt ?clearedAt } OPTIONAL { ?alarm tw:endedAt ?endedAt }
             OPTIONAL { ?alarm tw:missingSince ?missingSince }"""
-        columns = """?rule ?key ?since ?value (COALESCE(?clearedAt, "-") AS ?cleared) (COALESCE(?endedAt, "-") AS ?ended)
-            (BOUND(?missingSince) AS ?missing)"""
+        columns = """?rule ?key ?since ?value (COALESCE(?clearedAt, "-") AS ?cleared)
+            (COALESCE(?endedAt, "-") AS ?ended) (BOUND(?missingSince) AS ?missing)"""
         stored = [
             parse_alarm(row) for row in self.broker.select(f"{TW} SELECT {columns} {{ {in_any_graph(pattern)} }}")
         ]
