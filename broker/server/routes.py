@@ -27,12 +27,13 @@ from triplewire.gates.sparql import endpoint, explain, graph_store, named_update
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sparql.linked_contexts import UploadContexts
 from triplewire.gates.sse import gate as sse
-from triplewire.gates.web import file_import, whoami
+from triplewire.gates.web import alarm_rules, file_import, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.websocket.gate import WebSocketGate
 
 from .explain.query_explainer import QueryExplainer
 from .explain.text_explainer import explain_patterns, explain_removals
+from .parts.automation import AutomationPart
 from .parts.named_updates import NamedUpdatesPart
 from .parts.section_digests import SectionChanges
 from .query_analyzers import choose_query_analyzer
@@ -139,6 +140,9 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     router.add_route(whoami.WHOAMI_URL_PATH, whoami_gate, whoami.METHODS, None, also_admits=Caller.ANONYMOUS)
     prefixes_gate = prefixes.PrefixesGate(lambda: broker.engine.store.sparql_config.prefixes)
     router.add_route(prefixes.PREFIXES_URL_PATH, prefixes_gate, prefixes.METHODS, None, also_admits=Caller.ANONYMOUS)
+    if alarm_rules.ALARMS_URL_PATH not in astuple(paths):  # otherwise the operator has assigned it to another endpoint
+        alarms_gate = alarm_rules.AlarmRulesGate(_get_alarm_counter(broker))
+        router.add_route(alarm_rules.ALARMS_URL_PATH, alarms_gate, alarm_rules.METHODS, Scope.QUERY)
     # A scope of None means that the gate checks the scope of each operation.
     wrap = broker.gate_wrappers.wrap_write_gate
     router.add_route(
@@ -176,6 +180,10 @@ def _create_update_gate(broker: Broker) -> update.UpdateGate:
 
 def _get_named_updates(broker: Broker) -> NamedUpdates:
     return next(part.named_updates for part in broker.applier.parts if isinstance(part, NamedUpdatesPart))
+
+
+def _get_alarm_counter(broker: Broker) -> alarm_rules.AlarmCounter:
+    return next(part.count_alarms for part in broker.applier.parts if isinstance(part, AutomationPart))
 
 
 def _add_replication_routes(
@@ -240,6 +248,7 @@ def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
         broker.status.create_metrics(),
         units=partial(broker.engine.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
         streams=broker.streams.get_stream_port_url_origin,
+        count_alarms=_get_alarm_counter(broker),
         warning=warning,
         session_path=broker.access_control.session_path,
         validates=bool(broker.config.validation.shapes),

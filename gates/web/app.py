@@ -23,6 +23,7 @@ from triplewire.broker.rights import Access, Rights, Scope
 from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
 from triplewire.gates.stream.requests import ALLOWED_METHODS_BY_ENDPOINT
 
+from .alarm_rules import AlarmCounter
 from .assets import JS_CLIENT_URL_PATH, load_javascript_client_asset, load_page_assets
 from .metrics import BrokerMetrics
 from .monitor import OperationsMonitor
@@ -46,6 +47,7 @@ def create_application(
     *,
     units: Callable[[], list[dict[str, Any]]],
     streams: Callable[[str | None, str], str],
+    count_alarms: AlarmCounter,
     routers: Iterable[APIRouter] = (),
     warning: str = "",
     validates: bool = False,
@@ -66,6 +68,7 @@ def create_application(
         metrics: The source of /metrics.
         units: Returns the subscribed queries with their evaluation strategies.
         streams: Returns the stream port's URL for the host name and scheme of a request.
+        count_alarms: Returns the fields of each alarm rule in /health that depend on the client's rights.
         routers: Additional routes.
         warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
@@ -94,10 +97,9 @@ def create_application(
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def get_health(request: Request) -> JSONResponse:
         """Return the broker's status, with 503 if it is stuck. Administrators also get its counters."""
-        state = health()
         access: Access | None = request.scope.get(CLIENT_ACCESS_ASGI_KEY)
-        body = state if access is not None and Scope.ADMIN in access.scopes else {"status": state["status"]}
-        return JSONResponse(body, 503 if state["status"] == "stuck" else 200)
+        body = await _build_health_report(health(), access, count_alarms)
+        return JSONResponse(body, 503 if body["status"] == "stuck" else 200)
 
     @app.api_route("/subscriptions", methods=["GET", "HEAD"])
     async def list_subscriptions() -> JSONResponse:
@@ -137,6 +139,19 @@ def create_application(
         return JSONResponse(body, error.status_code, headers=error.headers)
 
     return app
+
+
+async def _build_health_report(
+    state: dict[str, Any], access: Access | None, count_alarms: AlarmCounter
+) -> dict[str, Any]:
+    """Return what a client may see of the broker's state."""
+    if access is None or Scope.ADMIN not in access.scopes:
+        return {"status": state["status"]}
+    if "alarms" in state:
+        counts = await count_alarms(access.rights)
+        for name, entry in state["alarms"]["of"].items():
+            entry.update(counts.get(name, {}))
+    return state
 
 
 def _explain_unknown_path(request: Request, paths: PathsConfig, streams: Callable[[str | None, str], str]) -> str:

@@ -34,6 +34,7 @@ from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
 
+from .alarm_rules import ALARMS_URL_PATH
 from .file_import import FILE_MEDIA_TYPE, PREVIEW_URL_PATH
 from .whoami import WHOAMI_URL_PATH
 
@@ -188,6 +189,12 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         PREFIXES_URL_PATH: {
             "get": _build_operation(
                 "Return the prefixes that need no declaration",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+            )
+        },
+        ALARMS_URL_PATH: {
+            "get": _build_operation(
+                "Return each alarm rule's numbers of watched, pending and open keys",
                 ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             )
         },

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
 
@@ -41,6 +42,8 @@ class AlarmRule:
         steps: The updates of the rule's triggers, by the name of their step.
         row_check: An update whose solutions are the rows with an invalid key or time, or for which a condition
             cannot be evaluated.
+        key_count_query: The query for the number of keys that the rule watches.
+        source_graphs: The graphs that the rule's query and conditions can read.
 
     Raises:
         InvalidSetting: One of the rule's settings is invalid.
@@ -61,6 +64,8 @@ class AlarmRule:
         with translate_setting_errors(f"{self.path}.query"):
             self.steps = {step: _load_update(text, config) for step, text in writer.write_steps().items()}
             self.row_check = _load_update(writer.write_row_check(), config)
+        self.key_count_query = replace(self.row_check.query, sparql=writer.write_key_count())
+        self.source_graphs = self.row_check.analysis.list_graphs()
 
     def list_warnings(self) -> list[str]:
         """Return warnings about settings that are valid, but probably not what the operator intended."""

@@ -93,6 +93,12 @@ class StepWriter:
             checks.append(self._format_has_time())
         return self._format_update(where=f"{query.format_rows()} FILTER(!COALESCE({' && '.join(checks)}, false))")
 
+    def write_key_count(self) -> str:
+        """Return a query for the number of keys that have a row. The query needs the dataset of the updates."""
+        query = self._query
+        column = f"(COUNT(DISTINCT {query.key}) AS {query.create_variable('count')})"
+        return f"{query.base_declaration} SELECT {column} {self._format_rows()}"
+
     # --- steps --------------------------------------------------------------------------------------------------
 
     def _write_notice(self) -> str:

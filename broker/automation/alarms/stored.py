@@ -48,6 +48,10 @@ class StoredAlarms:
         """Return the number of alarms that have not cleared."""
         return len(self._list_alarms(self._terms.open_for))
 
+    def count_pending_alarms(self) -> int:
+        """Return the number of keys that meet the condition, but whose delay has not passed."""
+        return len(self._list_alarms(self._terms.pending_for))
+
     def plan_removal(self, now_ns: int) -> QuadChanges:
         """Return the changes that clear the open alarms and delete the pending ones. Cleared alarms stay."""
         now = Literal(format_date_time(now_ns), datatype=NamedNode(f"{XSD}dateTime"))

@@ -15,6 +15,7 @@ from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import ClockTick
+from triplewire.broker.rights import Rights
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from triplewire.broker.automation.automation import Automation
     from triplewire.broker.automation.expiry_rule import ExpiryRule
     from triplewire.broker.automation.trigger_update import TriggerUpdate
+
+    from .alarm_counts import AlarmCounts
 
 _AGES_KEY = "retention"
 _METRICS = (
@@ -78,6 +81,7 @@ class AutomationPart(Part[AutomationSections]):
     def __init__(self, context: PartContext) -> None:
         super().__init__(context)
         self._automation: Automation | None = None
+        self._alarm_counts: AlarmCounts | None = None
         self._rules_in_force: dict[str, ExpiryRule] = {}
         self._ages: ConfirmedAges = AgesInFile(context.config.store.data)
 
@@ -177,6 +181,7 @@ class AutomationPart(Part[AutomationSections]):
         if is_on_kafka and changes.affect("inference", "validation") and transaction.outcome.update_result is None:
             self._automation.mark_derived_graphs_stale()  # this broker is not the writer, so it has not written them
         self._rules_in_force = sections.expiry_rules
+        self._alarm_counts = self._create_alarm_counts(sections.alarm_rules)
         transaction.outcome = self._automation.reconfigure(
             transition.config,
             changes.unchanged,
@@ -196,6 +201,13 @@ class AutomationPart(Part[AutomationSections]):
         if replication.follower is None:  # a broker on its own has one term, which never ends
             automation.start_term()
         return automation
+
+    def _create_alarm_counts(self, rules: dict[str, AlarmRule]) -> AlarmCounts | None:
+        if not rules:
+            return None
+        from .alarm_counts import AlarmCounts
+
+        return AlarmCounts(rules, self.context.engine)
 
     async def _finish(self, ages: list[Any], reason: Reason) -> list[str]:
         if not self.context.replication.writer_role.is_writer:
@@ -225,6 +237,11 @@ class AutomationPart(Part[AutomationSections]):
     def status(self) -> Status:
         """Return the counters and problems of the triggers, the alarms, the policies and the SPARQL constraints."""
         return Status() if self._automation is None else self._automation.status()
+
+    async def count_alarms(self, rights: Rights) -> dict[str, dict[str, Any]]:
+        """Return each rule's watched, pending and open keys, as far as a client with these rights may read them."""
+        counts = self._alarm_counts
+        return {} if counts is None else await counts.report(rights)
 
     def create_admin_routes(self) -> list[APIRouter]:
         """Create /triggers."""

@@ -55,6 +55,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/echo",
         "/whoami",
         "/prefixes",
+        "/alarms",
         "/history",
         "/history/{name}",
         "/history/{name}/query",

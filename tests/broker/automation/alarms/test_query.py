@@ -45,6 +45,7 @@ RULES = {
     "from twice": {"query": "SELECT * FROM :readings FROM :model { ?s :t ?t ; :in ?room }", "graph": ":alarms"},
     "from named": {"query": "SELECT * FROM NAMED :readings { GRAPH ?g { ?s :t ?t } }", "graph": ":readings"},
 }
+KINDS_WITH_ONE_KEY = {"one total", "ranking", "graph", "from", "from, exists", "from named"}
 
 
 def build_rule(settings):
@@ -69,6 +70,9 @@ def test_incremental_query_raises_and_clears_incrementally(kind, delay):
             )
             broker.advance(0.5)
             assert (broker.counts, broker.problem) == (counts, "")
+        with broker.store.store_lock:
+            ((key_count,),) = broker.fresh(rule.key_count_query)
+        assert int(key_count.value) == (1 if kind in KINDS_WITH_ONE_KEY else 2)
 
 
 def test_query_with_many_patterns_is_within_the_limits():

@@ -1,0 +1,110 @@
+"""The numbers of keys that each alarm rule watches, and of its pending and open alarms.
+
+Keeping them up to date would add to the cost of every reading. So they are counted when someone asks, and each count is
+reused for a multiple of the time that it took. The alarms are counted apart from the watched keys, because they change
+more often and are much cheaper to count.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, TypeAlias
+
+from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.stored import StoredAlarms
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import Query
+from triplewire.broker.rights import Rights, graph_name_for_rights
+from triplewire.broker.server.engine import Engine
+from triplewire.gates.history.keys_query import evaluate_keys_query
+
+_FieldsByRule: TypeAlias = dict[str, dict[str, Any]]
+
+_REUSE_TO_WORK_RATIO = 100
+_MAX_KEYS_REUSE_S = 300.0
+_MAX_ALARMS_REUSE_S = 10.0
+_MAX_WAIT_S = 0.5  # /health must also answer while the store is blocked
+_NO_KEYS_WARNING = "the rule watches nothing; if its data has arrived, check the properties and graphs in `query`"
+
+
+class AlarmCounts:
+    """The counts for the rules in force. Only the event loop may read them."""
+
+    def __init__(self, rules: Mapping[str, AlarmRule], engine: Engine) -> None:
+        self._rules = rules
+        self._engine = engine
+        self._keys = PacedCount(self._count_keys, _MAX_KEYS_REUSE_S)
+        self._alarms = PacedCount(lambda: asyncio.to_thread(self._count_alarms), _MAX_ALARMS_REUSE_S)
+
+    async def report(self, rights: Rights) -> _FieldsByRule:
+        """Return the counts of each rule whose alarms the client may read.
+
+        `watched` and `warning` also need the right to read all graphs that the rule reads.
+        """
+        keys, alarms = await asyncio.gather(self._keys.read(), self._alarms.read())
+        report = {}
+        for name, rule in self._rules.items():
+            if rights.may_read(graph_name_for_rights(rule.graph)):
+                readable_keys = keys.get(name, {}) if rights.may_read_all(rule.source_graphs) else {}
+                report[name] = readable_keys | alarms.get(name, {})
+        return report
+
+    async def _count_keys(self) -> _FieldsByRule:
+        counts: _FieldsByRule = {}
+        for name, rule in self._rules.items():
+            try:
+                count = await self._evaluate_count(rule.key_count_query)
+            except BrokerError as error:
+                counts[name] = {"warning": f"the watched keys cannot be counted: {error.description:.200}"}
+            else:
+                counts[name] = {"watched": count, "warning": "" if count else _NO_KEYS_WARNING}
+        return counts
+
+    async def _evaluate_count(self, query: Query) -> int:
+        _header, count = (await evaluate_keys_query(self._engine.scheduler, query)).split()
+        return int(count)
+
+    def _count_alarms(self) -> _FieldsByRule:
+        store = self._engine.require_embedded_store()
+        counts = {}
+        for name, rule in self._rules.items():
+            with store.store_lock:
+                alarms = StoredAlarms(name, rule.graph, store.match_quads)
+                counts[name] = {"pending": alarms.count_pending_alarms(), "open": alarms.count_open_alarms()}
+        return counts
+
+
+class PacedCount:
+    """A cache of the result of `count`, which runs on demand and once at a time."""
+
+    def __init__(
+        self,
+        count: Callable[[], Awaitable[_FieldsByRule]],
+        max_reuse_s: float,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._count = count
+        self._max_reuse_s = max_reuse_s
+        self._clock = clock
+        self._result: _FieldsByRule = {}
+        self._due_at = clock()
+        self._task: asyncio.Task[None] | None = None
+
+    async def read(self) -> _FieldsByRule:
+        """Count again if that is due. If the count is slow, return the previous result, or nothing if that is old."""
+        if self._task is None and self._due_at <= self._clock():
+            self._task = asyncio.create_task(self._refresh())
+        if self._task is not None:
+            await asyncio.wait([self._task], timeout=_MAX_WAIT_S)
+        return self._result if self._clock() < self._due_at + self._max_reuse_s else {}
+
+    async def _refresh(self) -> None:
+        started_at = self._clock()
+        try:
+            self._result = await self._count()
+        finally:
+            self._task = None
+        now = self._clock()
+        self._due_at = now + min(_REUSE_TO_WORK_RATIO * (now - started_at), self._max_reuse_s)
