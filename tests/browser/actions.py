@@ -154,7 +154,7 @@ def accept_invitation(page, link):
 
 def alarm_rows(page):
     """Locate the rendered rows of the Alarms view."""
-    return page.locator(".alarms-view tbody tr:not(.gap, .removed):visible")
+    return page.locator(".alarms-view .grid tbody tr:not(.gap, .removed):visible")
 
 
 def acknowledge(page, name):

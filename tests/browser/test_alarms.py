@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import httpx
 import pytest
-from browser.actions import accept_invitation, acknowledge, alarm_rows, post_update, select_tab
+from browser.actions import accept_invitation, acknowledge, alarm_rows, click_button, post_update, select_tab
 from browser.audit import audit_on_desktop_and_phone
 from playwright.sync_api import expect
 from support.pages import open_page
@@ -97,8 +97,58 @@ def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
         expect(rows_with_button(page)).to_have_count(1)
         page.go_back()
         expect(notices).to_contain_text("acknowledged")
-        post_update(site, "DELETE DATA { <urn:attic> <urn:t> 26.5 }")
+        post_update(site, "DELETE DATA { <urn:attic> <urn:t> 20, 26.5 }")
+        expect(notices).to_contain_text("missing")
+        notices.get_by_role("link").click()
+        acknowledge(page, "missing")
+        expect(alarm_rows(page)).to_contain_text(["hallOpen", "atticCleared"])
+        page.go_back()
         expect(page.locator(".resource-alarms")).to_be_hidden()
+
+
+def test_one_button_acknowledges_the_filtered_alarms_but_ends_none_unasked(site, browser):
+    rooms = " ".join(f':r{number} <urn:t> 30 ; rdfs:label "Wing {number % 3}" .' for number in range(12))
+    post_update(site, f"INSERT DATA {{ {rooms} }}")
+    with open_page(browser, site.http) as page:
+        expect(page.locator("#alarm-count")).to_have_text("12")
+        select_tab(page, "Alarms")
+        page.get_by_role("searchbox").fill("wing 1")
+        click_button(page, "Acknowledge 4 listed")
+        post_update(site, "DELETE DATA { :r1 <urn:t> 30 }")
+        expect(alarm_rows(page).first).to_contain_text("missing")
+        click_button(page.get_by_role("dialog"), "Confirm")
+        expect(page.get_by_role("dialog")).to_be_hidden()
+        expect(rows_with_button(page)).to_contain_text(["missing"])
+        page.get_by_role("searchbox").fill("")
+        click_button(page, "Acknowledge 9 listed")
+        expect(page.get_by_role("dialog").locator(".warning")).to_be_visible()
+        click_button(page.get_by_role("dialog"), "Confirm")
+        expect(rows_with_button(page)).to_have_count(0)
+        expect(page.locator("#alarm-count")).to_have_text("11")
+
+
+def test_view_shows_units_true_durations_and_what_the_rules_watch(site, browser):
+    for_readings = RULE | {"query": "SELECT * { ?room :value ?t ; :time ?time }", "time": "time"}
+    site.reload(alarms={"too_warm": RULE, "readings": for_readings})
+    for value, minutes_ago in [(31, 600), (20, 570)]:
+        reading = f':attic :value {value} ; :time {format_time(minutes_ago)} ; :unit "°C"'
+        post_update(site, f"DELETE WHERE {{ :attic :value ?v ; :time ?t }} ; INSERT DATA {{ {reading} }}")
+    with open_page(browser, site.http, "alarms") as page:
+        expect(alarm_rows(page).locator("td")).to_contain_text(["30 min", "31 °C"])
+        expect(page.locator(".alarm-rules .warning")).to_contain_text("too_warm")
+        page.locator(".alarm-rules summary").click()
+        expect(page.get_by_role("row", name="readings 1 0 0")).to_be_visible()
+
+
+def test_page_of_a_resource_reports_a_lost_connection(site, browser):
+    post_update(site, "INSERT DATA { <urn:attic> <urn:t> 30 }")
+    expected = ("Failed to load", "WebSocket connection")
+    with open_page(browser, site.http, "data?thing=urn:attic", expected=expected) as page:
+        expect(page.locator(".resource-alarms")).to_be_visible()
+        site.running.stop()
+        site.start()  # at another port
+        expect(page.locator(".resource-alarms .query-problem")).to_be_visible()
+        expect(page.locator("#alarm-count")).to_have_text("?")
 
 
 def test_tab_exists_while_the_settings_have_a_rule(site, browser):
@@ -121,7 +171,7 @@ def test_only_cleared_alarms_are_limited_and_the_queries_are_incremental(site, b
         page.locator(".alarms-view .grid").evaluate("grid => grid.scrollTo(0, grid.scrollHeight)")
         expect(alarm_rows(page).last).to_contain_text("Cleared 500")
         module = f"{load_page_assets().base_url_path}/alarms/alarm_query.js"
-        for expression in ("ALARMS_QUERY", "buildOpenAlarmsQuery('urn:key:Open1000')"):
+        for expression in ("ALARMS_QUERY", "OPEN_COUNT_QUERY", "buildOpenAlarmsQuery('urn:key:Open1000')"):
             query = page.evaluate(f"async module => (await import(module)).{expression}", module)
             explanation = httpx.post(f"{site.http}/explain", data={"query": query}, timeout=30).json()
             assert not explanation["followed"].startswith("full")

@@ -9,14 +9,16 @@ const inOwnGraph = pattern => `{ GRAPH ?graph { ${pattern} ${HOME} } } UNION { $
     FILTER(!BOUND(?home) || sameTerm(?home, COALESCE(?graph, tw:defaultGraph)))`;
 
 const DETAILS = `?alarm tw:rule ?rule ; tw:about ?about ; tw:since ?since
-      OPTIONAL { ?alarm tw:value ?value } OPTIONAL { ?alarm tw:seenAt ?seenAt } OPTIONAL { ?alarm tw:seenBy ?seenBy }`;
+      OPTIONAL { ?alarm tw:value ?value } OPTIONAL { ?alarm tw:seenAt ?seenAt } OPTIONAL { ?alarm tw:seenBy ?seenBy }
+      OPTIONAL { ?alarm tw:unit ?unit } OPTIONAL { ?alarm tw:endedAt ?endedAt }
+      OPTIONAL { ?alarm tw:missingSince ?missingSince }`;
 
-/** All open alarms, newest first, and then the most recently cleared ones. */
+/** The alarms whose sensor is missing, the other open ones, and the most recently cleared ones, each newest first. */
 export const ALARMS_QUERY = `PREFIX tw: <urn:triplewire:>
-SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?clearedAt ?seenAt ?seenBy {
+SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?unit ?missingSince ?endedAt ?clearedAt ?seenAt ?seenBy {
   {
     ${inOwnGraph(`?about tw:openAlarm ?alarm . ${DETAILS}`)}
-    BIND("Open" AS ?state)
+    BIND(IF(BOUND(?missingSince), "Sensor missing", "Open") AS ?state)
   } UNION {
     { SELECT DISTINCT ?alarm ?clearedAt {
       { ?alarm tw:clearedAt ?clearedAt } UNION { GRAPH ?anyGraph { ?alarm tw:clearedAt ?clearedAt } }
@@ -28,8 +30,12 @@ SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?clearedAt ?seenAt ?seenB
 
 /** Build the query for the open alarms about one resource, newest first. `iri` must be a valid IRI. */
 export const buildOpenAlarmsQuery = iri => `PREFIX tw: <urn:triplewire:>
-SELECT ?alarm ?rule ?since ?seenAt {
+SELECT ?alarm ?rule ?since ?seenAt ?missingSince {
   ${inOwnGraph(`<${iri}> tw:openAlarm ?alarm . ${DETAILS}`)}
 } ORDER BY DESC(?since) ?alarm`;
 
-export const isOpen = row => row.state.value === "Open";
+export const OPEN_COUNT_QUERY = `PREFIX tw: <urn:triplewire:>
+SELECT (COUNT(*) AS ?count) { ${inOwnGraph("?about tw:openAlarm ?alarm . ?alarm tw:rule ?rule")} }`;
+
+export const isOpen = row => !row.clearedAt;
+export const isMissing = row => isOpen(row) && Boolean(row.missingSince);

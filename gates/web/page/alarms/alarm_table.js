@@ -1,39 +1,17 @@
 // The table of alarms, with a button for each that the user can acknowledge.
 
-import { mayRun, mayWriteGraph } from "../api/session.js";
-import { NamedRowAction } from "../dashboards/row_action.js";
-import { renderTerm } from "../rdf/term_view.js";
+import { renderTerm, termText } from "../rdf/term_view.js";
+import { termToTimestamp } from "../rdf/terms.js";
 import { ResultsTable } from "../results/results_table.js";
 import { el } from "../ui/dom.js";
 import { setCellContent } from "../ui/grid.js";
+import { AcknowledgeAction, canAcknowledge } from "./acknowledge.js";
 import { isOpen } from "./alarm_query.js";
 
-const UPDATE_NAME = "acknowledge_alarm";
-const NO_SELECTION = { range: null, terms: new Map() };
 const COLUMN_OPTIONS = {
-  hiddenColumns: "alarm graph clearedAt",
+  hiddenColumns: "alarm graph unit missingSince endedAt clearedAt",
   columnTitles: "seenAt: Seen; seenBy: Seen by",
 };
-
-// A caller without the `run` permission can still run a named update, but needs write access to the graph.
-const canAcknowledge = ({ seenAt, graph }) => !seenAt && (mayRun(UPDATE_NAME) || mayWriteGraph(graph?.value ?? ""));
-
-/** Buttons that acknowledge an alarm. */
-class AcknowledgeAction extends NamedRowAction {
-  rightClass = ""; // the right depends on the row
-
-  constructor(results) {
-    super({ action: { title: "Acknowledge", run: UPDATE_NAME } }, results, () => NO_SELECTION);
-  }
-
-  renderButton(entry) {
-    return canAcknowledge(entry.row) ? super.renderButton(entry) : "";
-  }
-
-  describe() {
-    return { view: "alarms", name: this.name };
-  }
-}
 
 /** Table for the results of ALARMS_QUERY. */
 export class AlarmTable extends ResultsTable {
@@ -45,10 +23,11 @@ export class AlarmTable extends ResultsTable {
   renderCell(name, row) {
     if (name === "state") {
       const badge = el("span", { class: isOpen(row) ? "badge error" : "badge" }, row.state.value);
-      return el("span", { class: "alarm-state" }, badge, super.renderCell("clearedAt", row));
+      return el("span", { class: "alarm-state" }, badge, !isOpen(row) && renderDuration(row));
     }
+    if (name !== "value") return super.renderCell(name, row);
     // Different rules measure different things, so their values must not be rounded alike.
-    return name === "value" ? renderTerm(row.value) : super.renderCell(name, row);
+    return row.unit ? el("span", {}, renderTerm(row.value), ` ${termText(row.unit)}`) : renderTerm(row.value);
   }
 
   updateCells(entry, cells) {
@@ -57,4 +36,18 @@ export class AlarmTable extends ResultsTable {
     const hasButton = buttonCell.childElementCount > 0;
     if (hasButton !== canAcknowledge(entry.row)) setCellContent(buttonCell, this.rowAction.renderButton(entry));
   }
+}
+
+/** Render how long a cleared alarm has lasted. Its last reading may have reached the broker much later. */
+function renderDuration({ since, clearedAt, endedAt = clearedAt }) {
+  const seconds = Math.round((termToTimestamp(endedAt) - termToTimestamp(since)) / 1000);
+  if (seconds < 0) return renderTerm(endedAt); // the sensor's clock is ahead of the broker's
+  return el("span", { title: `Ended ${termText(endedAt)}` }, `after ${formatDuration(seconds)}`);
+}
+
+function formatDuration(seconds) {
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`;
+  const hours = seconds / 3600;
+  return hours < 48 ? `${hours.toFixed(1)} h` : `${(hours / 24).toFixed(1)} days`;
 }

@@ -1,25 +1,34 @@
 // The Alarms view: the open alarms and the latest cleared ones, kept up to date.
 
-import { hasToken, isAnonymous, session } from "../api/session.js";
-import { Retrier } from "../dashboards/retrier.js";
-import { QueryResults } from "../results/query_results.js";
+import { hasToken, isAnonymous } from "../api/session.js";
 import { createProblemNotice, createStateBadge } from "../results/results_status.js";
+import { RowSearch } from "../results/row_search.js";
 import { emptyState } from "../ui/controls.js";
-import { el, setText } from "../ui/dom.js";
+import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
-import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isOpen } from "./alarm_query.js";
+import { acknowledgeEntries, canAcknowledge } from "./acknowledge.js";
+import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isMissing, isOpen } from "./alarm_query.js";
 import { AlarmTable } from "./alarm_table.js";
+import { LiveAlarms } from "./live_alarms.js";
+import { RuleList } from "./rule_list.js";
+import { createTabBadge } from "./tab_badge.js";
 
-/** View for Tabs, which subscribes only while it is visible. */
+const SEARCHED_VARIABLES = ["about", "state", "rule", "seenBy"];
+
+/** View for Tabs, which subscribes to the list of alarms only while it is visible. */
 export class AlarmsView {
   id = "alarms";
   title = "Alarms";
   icon = "Bell";
 
   constructor() {
-    this.isVisible = false;
-    this.results = new QueryResults();
-    this.retrier = new Retrier(() => this.subscribe()).observe(this.results);
+    this.badge = createTabBadge();
+    this.results = new LiveAlarms();
+    this.rules = new RuleList();
+    this.search = new RowSearch(() => this.render());
+    this.entriesToAcknowledge = [];
+    this.acknowledgeButton = button("", () => acknowledgeEntries(this.entriesToAcknowledge, this.results.variables));
+    this.missingNote = el("small", {}, "If a sensor is missing, acknowledging its alarm ends that alarm.");
     this.table = new AlarmTable(this.results, () => this.render());
     this.list = el("div", { class: "tile results-display" }, this.table.element);
     this.openCount = el("output", { id: "open-alarms" });
@@ -36,29 +45,32 @@ export class AlarmsView {
     this.element = el(
       "div",
       { class: "view alarms-view" },
-      el("div", { class: "view-header" }, el("h2", {}, "Alarms"), this.openCount, createStateBadge(this.results)),
+      el(
+        "div",
+        { class: "view-header" },
+        el("h2", {}, "Alarms"),
+        this.openCount,
+        createStateBadge(this.results),
+        el("div", { class: "tools alarm-tools" }, this.search.element, this.acknowledgeButton),
+      ),
       createProblemNotice(this.results),
+      this.rules.element,
+      this.missingNote,
       this.list,
       this.limitNote,
       this.noAlarms,
     );
     for (const type of ["rows", "highlights", "state"]) this.results.addEventListener(type, () => this.render());
-    session.addEventListener("change", () => this.isVisible && this.subscribe()); // the rights may have changed
   }
 
   onShow() {
-    this.isVisible = true;
-    this.subscribe();
+    this.results.follow(ALARMS_QUERY);
+    if (!isAnonymous()) this.rules.poller.start();
   }
 
   onHide() {
-    this.isVisible = false;
-    this.retrier.cancel();
-    this.results.stop();
-  }
-
-  subscribe() {
-    this.results.run(ALARMS_QUERY, { isLive: true });
+    this.results.unfollow();
+    this.rules.poller.stop();
   }
 
   render() {
@@ -70,7 +82,12 @@ export class AlarmsView {
     this.openCount.hidden = state !== "live";
     this.noAlarms.hidden = state !== "live" || bag.entries.length > 0;
     this.limitNote.hidden = bag.size - openCount < MAX_CLEARED_ALARMS;
-    this.list.hidden = bag.entries.length === 0;
-    this.table.show(bag.entries);
+    const entries = this.search.filter(bag.entries, SEARCHED_VARIABLES);
+    this.list.hidden = entries.length === 0;
+    this.missingNote.hidden = !entries.some(({ row }) => isMissing(row));
+    this.entriesToAcknowledge = entries.filter(entry => entry.state !== "removed" && canAcknowledge(entry.row));
+    setText(this.acknowledgeButton, `Acknowledge ${formatNumber(this.entriesToAcknowledge.length)} listed`);
+    this.acknowledgeButton.hidden = state !== "live" || this.entriesToAcknowledge.length < 2;
+    this.table.show(entries);
   }
 }

@@ -2,40 +2,41 @@
 
 import { hasAlarms } from "../api/settings.js";
 import { renderTerm, shortName } from "../rdf/term_view.js";
-import { QueryResults } from "../results/query_results.js";
+import { createProblemNotice } from "../results/results_status.js";
 import { el } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildOpenAlarmsQuery } from "./alarm_query.js";
+import { LiveAlarms } from "./live_alarms.js";
 
 /** Live notices of the open alarms about a resource. The element is hidden while there are none. */
 export class ResourceAlarms {
   constructor() {
-    this.results = new QueryResults();
+    this.results = new LiveAlarms();
+    // Without this notice, a failed subscription would look as if the resource had no open alarms.
+    this.problemNotice = createProblemNotice(this.results);
     this.element = el("div", { class: "resource-alarms", role: "status", hidden: true });
-    for (const type of ["rows", "rejected"]) this.results.addEventListener(type, () => this.render());
+    for (const type of ["rows", "state"]) this.results.addEventListener(type, () => this.render());
   }
 
   /** Subscribe to the alarms about a resource, unless the broker has no alarm rule. */
   subscribe(iri) {
-    if (hasAlarms) this.results.run(buildOpenAlarmsQuery(iri), { isLive: true });
+    if (hasAlarms) this.results.follow(buildOpenAlarmsQuery(iri));
   }
 
   render() {
     const notices = this.results.rows().map(renderAlarm);
-    // Without this notice, a failed subscription would look as if the resource had no open alarms.
-    if (this.results.error)
-      notices.push(el("p", { class: "notice warning" }, `The alarms cannot be shown: ${this.results.error}`));
+    if (this.results.problem) notices.push(this.problemNotice);
     this.element.replaceChildren(...notices);
     this.element.hidden = notices.length === 0;
   }
 
   destroy() {
-    this.results.stop();
+    this.results.unfollow();
   }
 }
 
-function renderAlarm({ rule, since, seenAt }) {
+function renderAlarm({ rule, since, seenAt, missingSince }) {
   return el(
     "p",
     { class: "notice error" },
@@ -48,6 +49,7 @@ function renderAlarm({ rule, since, seenAt }) {
       " since ",
       renderTerm(since),
       seenAt ? ", acknowledged" : "",
+      missingSince ? ". The sensor is missing." : "",
     ),
     el("a", { href: routeHref("alarms") }, "All alarms"),
   );

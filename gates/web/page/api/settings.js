@@ -27,6 +27,7 @@ export const paths = Object.freeze({
   filePreview: resolve("/import/preview"),
   metrics: resolve("/metrics"),
   streams: resolve("/streams"),
+  alarms: resolve("/alarms"),
   alerts: resolve("/alerts"),
   errors: resolve("/errors"),
   triggers: resolve("/triggers"),

@@ -1,0 +1,62 @@
+// Acknowledging alarms, one at a time or all that are listed.
+
+import { fetchUpdateVariables, runNamedUpdate } from "../api/broker.js";
+import { mayRun, mayWriteGraph } from "../api/session.js";
+import { selectValues } from "../dashboards/bindings.js";
+import { NamedRowAction } from "../dashboards/row_action.js";
+import { confirmDialog } from "../ui/dialog.js";
+import { el, pluralize, setText } from "../ui/dom.js";
+import { isMissing } from "./alarm_query.js";
+
+const UPDATE_NAME = "acknowledge_alarm";
+const NO_SELECTION = { range: null, terms: new Map() };
+
+/** Return whether an alarm awaits an acknowledgment that the user may give. */
+export function canAcknowledge(row) {
+  if (row.seenAt && !isMissing(row)) return false;
+  // A caller without the `run` permission can still run a named update, but needs write access to the graph.
+  return mayRun(UPDATE_NAME) || mayWriteGraph(row.graph?.value ?? "");
+}
+
+/** Buttons that acknowledge an alarm. */
+export class AcknowledgeAction extends NamedRowAction {
+  rightClass = ""; // the right depends on the row
+
+  constructor(results) {
+    super({ action: { title: "Acknowledge", run: UPDATE_NAME } }, results, () => NO_SELECTION);
+  }
+
+  renderButton(entry) {
+    return canAcknowledge(entry.row) ? super.renderButton(entry) : "";
+  }
+
+  describe() {
+    return { view: "alarms", name: this.name };
+  }
+}
+
+/** Acknowledge the alarms of some entries, after one confirmation. Closing the dialog stops the work. */
+export function acknowledgeEntries(entries, variables) {
+  const remainingRows = new Map(entries.map(entry => [entry, entry.row]));
+  const missingCount = entries.filter(({ row }) => isMissing(row)).length;
+  const warning = `This ends ${pluralize(missingCount, "alarm")} whose sensor is missing, and sends the all-clear.`;
+  const progress = el("p", { class: "muted" }, "This records that you have seen the listed alarms.");
+  const onSubmit = async () => {
+    const signature = await fetchUpdateVariables(UPDATE_NAME);
+    for (const [entry, row] of remainingRows) {
+      if (!progress.isConnected) return;
+      // The user has not agreed to end an alarm whose sensor went missing after the click.
+      if (entry.state !== "removed" && (isMissing(row) || !isMissing(entry.row)))
+        await runNamedUpdate(UPDATE_NAME, selectValues(signature, variables, row, NO_SELECTION));
+      remainingRows.delete(entry); // after an error, the next click continues here
+      setText(progress, `${pluralize(remainingRows.size, "alarm")} left.`);
+    }
+  };
+  confirmDialog({
+    title: `Acknowledge ${pluralize(entries.length, "alarm")}?`,
+    content: [progress, missingCount > 0 && el("p", { class: "notice warning" }, warning)],
+    action: "Confirm",
+    isDestructive: missingCount > 0,
+    onSubmit,
+  });
+}
