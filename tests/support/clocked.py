@@ -28,6 +28,7 @@ class AccumulatedSubscription:
 
     def __init__(self, query: Query, first: Notification) -> None:
         self.query = query
+        self.first = first
         self.sequence = first.sequence
         self.bag = Counter(first.delta.added)
         self.notifications: list[Notification] = []

@@ -1,5 +1,7 @@
 """The alarms of a broker equal those of a plain model, over random readings, limits, backlogs, kills and reloads.
 
+A pager never gets the all-clear of an open alarm, and in the end knows exactly the open ones.
+
 After a kill, no further write of the core reaches the journal, and a new core opens that journal.
 `tests/broker/server/test_alarms.py` kills real processes.
 """
@@ -21,7 +23,10 @@ from support.alarms import TW, AlarmBroker, format_reading, in_any_graph
 from support.clocked import SECOND, START, time_literal
 from support.examples import slow_after
 
+from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import StoreError
+from triplewire.gates.connectors.events import QueryResultsChange
+from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 
 ROOMS_BY_SENSOR = {"a": "attic", "b": "attic", "c": "cellar"}
 TEXT = '"broken"'
@@ -32,6 +37,8 @@ QUERIES = {
         { ?s :in ?key ; :t ?v ; :at ?time } GROUP BY ?key""",
     "silent": "SELECT * { ?key :t ?t ; :at ?at }",
 }
+OPEN_PATTERN = in_any_graph("?key tw:openAlarm ?alarm OPTIONAL { ?alarm tw:seenAt ?seenAt }")
+PAGER_QUERY = f"{TW} SELECT * {{ {OPEN_PATTERN} OPTIONAL {{ ?key :name ?name }} OPTIONAL {{ ?key :t ?t }} }}"
 
 
 class Rule(NamedTuple):
@@ -135,12 +142,45 @@ class Model:
         alarm.is_missing = False
 
 
+class Pager:
+    """The queue of a real output, and the alarms that its receiver takes for open."""
+
+    def __init__(self, path):
+        self.path = path
+        self.queue = None
+        self.alarms = set()
+
+    def start(self, broker):
+        if self.queue is not None:
+            self.queue.close()
+        self.queue = UndeliveredEventQueue(self.path, OutputConfig(body="$alarm $name", body_removed="$alarm"))
+        subscription = broker.subscribe(PAGER_QUERY)
+        self.notifications = subscription.notifications
+        self.notifications.append(subscription.first)
+
+    def deliver(self, open_alarms, is_rejected):
+        self.queue.enqueue_result_changes(list(map(QueryResultsChange.from_notification, self.notifications)))
+        self.notifications.clear()
+        while events := self.queue.peek(1):
+            _, removed, added = events[0].parse_added_and_removed_rows()
+            all_clears = {row["alarm"]["value"] for row in removed}
+            assert all_clears.isdisjoint(open_alarms)
+            if is_rejected():
+                self.queue.move_to_dead_letter_file(events[0], "status 400")
+                continue
+            self.alarms -= all_clears
+            self.alarms |= {row["alarm"]["value"] for row in added}
+            self.queue.remove_delivered(events)
+        assert len(open_alarms - self.alarms) <= self.queue.unpaged_alarm_count  # which /health reports
+
+
 class Scenario:
     def __init__(self, seed, directory):
         self.rng = random.Random(seed)
         self.model = Model()
         self.model.rules = {name: self.draw_rule(name) for name in QUERIES}
-        self.directory = directory
+        self.directory = directory / "data"
+        self.pager = Pager(directory / "pager.sqlite")
         self.last_times_s = defaultdict(int)
         self.start()
         triples = " ".join(f":{sensor} :in :{room} ; :limit 30 ." for sensor, room in ROOMS_BY_SENSOR.items())
@@ -158,6 +198,7 @@ class Scenario:
         now = START + self.model.now_s * SECOND
         store = {"data": str(self.directory)}
         self.broker = AlarmBroker(now, alarms=self.build_settings(), store=store, journal={"fsync": "never"})
+        self.pager.start(self.broker)
 
     @contextlib.contextmanager
     def perhaps_killed(self, safe_write_count):
@@ -172,6 +213,16 @@ class Scenario:
             self.start()
         self.model.settle()
         self.check()
+        self.pager.deliver(self.read_open_alarms(), lambda: self.rng.random() < 0.3)
+
+    def read_open_alarms(self):
+        return set(self.broker.select(f"{TW} SELECT ?alarm {{ {OPEN_PATTERN} }}"))
+
+    def correct_pager(self):
+        open_alarms = self.read_open_alarms()
+        self.pager.start(self.broker)
+        self.pager.deliver(open_alarms, lambda: False)
+        assert (self.pager.alarms, self.pager.queue.unpaged_alarm_count) == (open_alarms, 0)
 
     def send(self, update):
         print(update)
@@ -203,6 +254,11 @@ class Scenario:
         limits = self.model.limits[sensor] = self.rng.sample([25, 30, 35], self.rng.choice([0, 1, 1, 2, 3]))
         triples = " ".join(f":{sensor} :limit {limit} ." for limit in limits)
         self.send(f"DELETE WHERE {{ :{sensor} :limit ?limit }} ; INSERT DATA {{ {triples} }}")
+
+    def change_names(self):
+        sensor = self.rng.choice("abc")
+        triples = " ".join(f':{sensor} :name "{name}" .' for name in self.rng.sample("xyz", self.rng.randrange(3)))
+        self.send(f"DELETE WHERE {{ :{sensor} :name ?name }} ; INSERT DATA {{ {triples} }}")
 
     def delete_reading(self):
         sensor = self.rng.choice("abc")
@@ -273,10 +329,14 @@ def test_alarms_equal_those_of_the_model(seed, tmp_path):
         scenario.delete_reading: 2,
         scenario.acknowledge: 3,
         scenario.reload: 2,
+        scenario.change_names: 2,
+        scenario.correct_pager: 1,
     }
     try:
-        for step in scenario.rng.choices(list(weights), list(weights.values()), k=70):
+        for step in scenario.rng.choices(list(weights), list(weights.values()), k=80):
             step()
+        scenario.correct_pager()
     finally:
+        scenario.pager.queue.close()
         scenario.broker.store.close()
     assert scenario.model.alarms
