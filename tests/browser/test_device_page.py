@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import re
-from urllib.parse import quote
 
+import httpx
 import pytest
 from browser.actions import post_update, select_tab
 from browser.audit import audit_on_desktop_and_phone
@@ -21,11 +20,17 @@ ex = "http://example.org/"
 sensor = "http://example.org/sensor/"
 wgs = "http://www.w3.org/2003/01/geo/wgs84_pos#"
 
-[history.readings]
-query = "SELECT * { ?sensor ex:reading ?r . ?r ex:property ?property ; ex:value ?value ; ex:time ?time }"
-key = ["sensor", "property"]
-value = "value"
-time = "time"
+[inputs.devices]
+receive = true
+sensor = "id"
+values = { door = "door", leak = "leak", "Set Point" = "target", temperature = { unit = "°C" } }
+history = "readings"
+
+[inputs.panels]
+receive = true
+sensor = "id"
+property = "name"
+history = "readings"
 
 [history.own_values]
 query = "SELECT * { ?sensor a ex:Door ; ex:value ?value }"
@@ -43,16 +48,8 @@ def broker(tmp_path_factory):
     assert running.stop() == 0
 
 
-def report(broker, device, values):
-    for name, value in values.items():
-        reading = f"<http://example.org/sensor/{device}/{quote(name)}>"
-        unit = "; ex:unit '°C'" if name == "temperature" else ""
-        post_update(
-            broker,
-            f"""DELETE WHERE {{ {reading} ?p ?o }} ; INSERT {{ sensor:{device} ex:reading {reading} .
-            {reading} ex:property ex:{quote(name)} ; ex:value {json.dumps(value)} ; ex:time ?now {unit}
-            }} WHERE {{ BIND(NOW() AS ?now) }}""",
-        )
+def report(broker, device, values, input_name="devices"):
+    httpx.post(f"{broker.http}/inputs/{input_name}", json={"id": device, **values}).raise_for_status()
 
 
 def card_values(page):
@@ -60,11 +57,11 @@ def card_values(page):
 
 
 def test_numbers_texts_and_booleans_have_live_cards(page, broker):
-    report(broker, "hall", {"door": "CLOSED", "leak": False, "Set Point": 21})
+    report(broker, "hall", {"door": "CLOSED", "leak": False, "target": 21})
     open_station(page, "sensor/hall")
     expect(page.locator(".resource-values dt")).to_have_text(["door", "leak", "Set Point"])
     expect(card_values(page)).to_have_text(["CLOSED", "false", "21"])
-    report(broker, "hall", {"door": "<b>OPEN</b>", "leak": True, "Set Point": "off", "temperature": 0})
+    report(broker, "hall", {"door": "<b>OPEN</b>", "leak": True, "target": "off", "temperature": 0})
     expect(card_values(page)).to_have_text(["<b>OPEN</b>", "true", "off", "0"])
     assert_incremental(broker)
 
@@ -72,7 +69,7 @@ def test_numbers_texts_and_booleans_have_live_cards(page, broker):
 def test_cards_are_above_the_map_on_a_phone(page, broker, axe):
     post_update(broker, "INSERT DATA { sensor:shed rdfs:label 'Shed' ; wgs:lat 59.91 ; wgs:long 10.75 }")
     for door, temperature in (("OPEN", 3.5), ("CLOSED", 4.5)):
-        report(broker, "shed", {"door": door, "leak": False, "Set Point": 5, "temperature": temperature})
+        report(broker, "shed", {"door": door, "leak": False, "target": 5, "temperature": temperature})
     open_station(page, "sensor/shed")
     expect(card_values(page)).to_have_count(4)
     expect(page.locator(".resource-place .marker")).to_have_count(1)
@@ -85,7 +82,7 @@ def test_cards_are_above_the_map_on_a_phone(page, broker, axe):
 
 
 def test_chart_has_the_unit_of_the_chosen_quantity(page, broker):
-    report(broker, "roof", {"Set Point": 5, "temperature": 4.5})
+    report(broker, "roof", {"target": 5, "temperature": 4.5})
     open_station(page, "sensor/roof")
     history = page.get_by_role("region", name="History: readings")
     history.get_by_role("combobox").select_option(label="temperature")
@@ -95,9 +92,11 @@ def test_chart_has_the_unit_of_the_chosen_quantity(page, broker):
 
 
 def test_device_with_many_quantities_shows_all(page, broker):
-    report(broker, "panel", {f"circuit{number:02}": number for number in range(40)})
+    for number in range(40):
+        report(broker, "panel", {"name": f"circuit{number:02}", "value": number}, "panels")
     open_station(page, "sensor/panel")
     expect(card_values(page)).to_have_text([str(number) for number in range(40)])
+    expect(page.get_by_role("combobox", name="Series").locator("option")).to_have_count(40)
 
 
 def test_room_shows_a_device_that_has_only_a_text(page, broker):
