@@ -52,20 +52,15 @@ ex = "http://example.org/"
 sensor = "http://example.org/sensor/"
 tw = "urn:triplewire:"
 
-# Store a message such as {"value": 21.5} from the MQTT topic sensors/ID.
+# Store a message such as {"temperature": 21.5, "door": "open"} from the MQTT topic sensors/ID.
 [inputs.sensors]
 url = "mqtt://localhost:1883/sensors/+"
-update = """
-DELETE { ?sensor ex:value ?old ; ex:time ?then }
-INSERT { ?sensor ex:value ?value ; ex:time ?time }
-WHERE { OPTIONAL { ?sensor ex:value ?old } OPTIONAL { ?sensor ex:time ?then } }"""
-bindings = {sensor = "$topic.2", value = "value", time = "$time"}
-types = {sensor = "sensor:{}", value = "xsd:decimal"}
-newest_by = "time"
+sensor = "$topic.2"
+values = ["temperature", "door"]
 
 # Raise an alarm for a sensor that stays too warm for ten minutes.
 [alarms.too_warm]
-query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time }"
+query = "SELECT * { ?sensor ex:reading [ ex:property ex:temperature ; ex:value ?value ; ex:time ?time ] }"
 key = "sensor"
 when = "?value > 30"
 for = "10m"
