@@ -218,6 +218,8 @@ def test_order_decides_the_repeated_hour_for_all_values(layout):
         rows = [row | {"name": name, "value": row[name]} for row in rows for name in "vw"]
         if layout == "long by name":
             rows.sort(key=lambda row: row["name"])
+        else:
+            del rows[9]  # only the other quantity shows that the remaining 02:00 is the first
     for element in convert(rows, **settings).elements:
         assert element.time == start + timedelta(hours=int(element.values["value"]))
 
