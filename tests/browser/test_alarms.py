@@ -109,7 +109,7 @@ def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
 def test_one_button_acknowledges_the_filtered_alarms_but_ends_none_unasked(site, browser):
     rooms = " ".join(f':r{number} <urn:t> 30 ; rdfs:label "Wing {number % 3}" .' for number in range(12))
     post_update(site, f"INSERT DATA {{ {rooms} }}")
-    with open_page(browser, site.http) as page:
+    with open_page(browser, site.http, viewport={"width": 375, "height": 720}) as page:
         expect(page.locator("#alarm-count")).to_have_text("12")
         select_tab(page, "Alarms")
         page.get_by_role("searchbox").fill("wing 1")
@@ -120,11 +120,16 @@ def test_one_button_acknowledges_the_filtered_alarms_but_ends_none_unasked(site,
         expect(page.get_by_role("dialog")).to_be_hidden()
         expect(rows_with_button(page)).to_contain_text(["missing"])
         page.get_by_role("searchbox").fill("")
-        click_button(page, "Acknowledge 9 listed")
+        post_update(site, "DELETE DATA { :r4 <urn:t> 30 }")
+        click_button(page, "Acknowledge 8 listed")
+        click_button(page.get_by_role("dialog"), "Confirm")
+        expect(page.get_by_role("dialog")).to_be_hidden()
+        expect(rows_with_button(page)).to_contain_text(["missing", "missing"])
+        click_button(page, "Acknowledge 2 listed")
         expect(page.get_by_role("dialog").locator(".warning")).to_be_visible()
         click_button(page.get_by_role("dialog"), "Confirm")
         expect(rows_with_button(page)).to_have_count(0)
-        expect(page.locator("#alarm-count")).to_have_text("11")
+        expect(page.locator("#alarm-count")).to_have_text("10")
 
 
 def test_view_shows_units_true_durations_and_what_the_rules_watch(site, browser):

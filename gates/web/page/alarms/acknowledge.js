@@ -35,11 +35,22 @@ export class AcknowledgeAction extends NamedRowAction {
   }
 }
 
+/**
+ * Choose the listed entries that one click acknowledges.
+ *
+ * An alarm whose sensor is missing would end, so such alarms are never acknowledged together with others.
+ */
+export function chooseEntries(entries) {
+  const candidates = entries.filter(({ state, row }) => state !== "removed" && canAcknowledge(row));
+  const harmless = candidates.filter(({ row }) => !isMissing(row));
+  return harmless.length > 0 ? harmless : candidates;
+}
+
 /** Acknowledge the alarms of some entries, after one confirmation. Closing the dialog stops the work. */
 export function acknowledgeEntries(entries, variables) {
   const remainingRows = new Map(entries.map(entry => [entry, entry.row]));
-  const missingCount = entries.filter(({ row }) => isMissing(row)).length;
-  const warning = `This ends ${pluralize(missingCount, "alarm")} whose sensor is missing, and sends the all-clear.`;
+  const endsAlarms = entries.some(({ row }) => isMissing(row));
+  const warning = "Their sensors are missing, so this ends the alarms and sends the all-clear.";
   const progress = el("p", { class: "muted" }, "This records that you have seen the listed alarms.");
   const onSubmit = async () => {
     const signature = await fetchUpdateVariables(UPDATE_NAME);
@@ -54,9 +65,9 @@ export function acknowledgeEntries(entries, variables) {
   };
   confirmDialog({
     title: `Acknowledge ${pluralize(entries.length, "alarm")}?`,
-    content: [progress, missingCount > 0 && el("p", { class: "notice warning" }, warning)],
+    content: [progress, endsAlarms && el("p", { class: "notice warning" }, warning)],
     action: "Confirm",
-    isDestructive: missingCount > 0,
+    isDestructive: endsAlarms,
     onSubmit,
   });
 }

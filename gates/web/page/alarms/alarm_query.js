@@ -26,7 +26,7 @@ SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?unit ?missingSince ?ende
     ${inOwnGraph(DETAILS)}
     BIND("Cleared" AS ?state)
   }
-} ORDER BY DESC(?state) DESC(?clearedAt) DESC(?since) ?alarm`;
+} ORDER BY DESC(?state) DESC(?clearedAt) DESC(?since) ?about ?alarm`;
 
 /** Build the query for the open alarms about one resource, newest first. `iri` must be a valid IRI. */
 export const buildOpenAlarmsQuery = iri => `PREFIX tw: <urn:triplewire:>

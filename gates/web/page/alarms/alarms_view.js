@@ -6,7 +6,7 @@ import { RowSearch } from "../results/row_search.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
-import { acknowledgeEntries, canAcknowledge } from "./acknowledge.js";
+import { acknowledgeEntries, chooseEntries } from "./acknowledge.js";
 import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isMissing, isOpen } from "./alarm_query.js";
 import { AlarmTable } from "./alarm_table.js";
 import { LiveAlarms } from "./live_alarms.js";
@@ -28,7 +28,7 @@ export class AlarmsView {
     this.search = new RowSearch(() => this.render());
     this.entriesToAcknowledge = [];
     this.acknowledgeButton = button("", () => acknowledgeEntries(this.entriesToAcknowledge, this.results.variables));
-    this.missingNote = el("small", {}, "If a sensor is missing, acknowledging its alarm ends that alarm.");
+    this.missingNote = el("small", {}, "Acknowledging a missing sensor's alarm ends it.");
     this.table = new AlarmTable(this.results, () => this.render());
     this.list = el("div", { class: "tile results-display" }, this.table.element);
     this.openCount = el("output", { id: "open-alarms" });
@@ -85,7 +85,7 @@ export class AlarmsView {
     const entries = this.search.filter(bag.entries, SEARCHED_VARIABLES);
     this.list.hidden = entries.length === 0;
     this.missingNote.hidden = !entries.some(({ row }) => isMissing(row));
-    this.entriesToAcknowledge = entries.filter(entry => entry.state !== "removed" && canAcknowledge(entry.row));
+    this.entriesToAcknowledge = chooseEntries(entries);
     setText(this.acknowledgeButton, `Acknowledge ${formatNumber(this.entriesToAcknowledge.length)} listed`);
     this.acknowledgeButton.hidden = state !== "live" || this.entriesToAcknowledge.length < 2;
     this.table.show(entries);

@@ -211,6 +211,20 @@ def test_failed_step_is_reported_under_the_name_of_the_rule_and_retried(caplog):
         assert (broker.counts, broker.problem) == ((1, 0), "")
 
 
+def test_missing_row_is_handled_in_background_evaluation():
+    with start(DELAYED | {"for": ""}, scheduler=READER_PROCESSES) as broker:
+        broker.move_subscriptions_to_background()
+        broker.report(31)
+        broker.finish_background_tasks()
+        broker.acknowledge_all()
+        broker.update("DELETE WHERE { :a :t ?t }")
+        broker.finish_background_tasks()
+        assert broker.counts == (1, 0)
+        broker.acknowledge_all()
+        broker.finish_background_tasks()
+        assert broker.counts == (1, 1)
+
+
 def test_rule_works_in_background_evaluation():
     with start(DELAYED, scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
