@@ -112,7 +112,7 @@ class RuleWatch:
         timing = rule.row_check.analysis.time_dependence
         if timing is None or time_predicates.isdisjoint(source.predicate for source in timing.timestamp_sources):
             return False
-        return not any(map(self._reaches[name].includes, values))
+        return rule.query.is_condition_on_age_alone() or not any(map(self._reaches[name].includes, values))
 
     def describe_slowness(self, name: str) -> str:
         """Say why a rule can miss alarms, or return an empty string. Any thread may call this."""

@@ -117,6 +117,11 @@ class AlarmQuery:
         when = _get_expression(self._when)
         return "NOW" in when.called_function_names and when.variables == {self.time.removeprefix("?")}
 
+    def is_condition_on_age_alone(self) -> bool:
+        """Check whether each part of `when` compares something with NOW(), or tests whether it is bound."""
+        when = _get_expression(self._when)
+        return "NOW" in when.called_function_names and _tests_only_age(when)
+
     def is_condition_always_met(self) -> bool:
         """Check whether every row must meet `when`, because that is a constant or repeats the query's FILTER."""
         select = self._query.syntax_tree
@@ -188,6 +193,12 @@ class AlarmQuery:
                     triples = rewriter.text_between(start, end)
                     rewriter.replace(start, end, f"GRAPH {self._graph_of_patterns} {{ {triples} }}")
         return rewriter
+
+
+def _tests_only_age(expression: tree.Expression) -> bool:
+    if isinstance(expression, tree.BinaryOperationChain) and expression.operators[0] in {"&&", "||"}:
+        return all(map(_tests_only_age, expression.operands))
+    return len(expression.variables) == 1 and not {"NOW", "BOUND"}.isdisjoint(expression.called_function_names)
 
 
 def _list_conjuncts(parsed: ParsedSparql[tree.Select], expressions: list[tree.Expression]) -> set[str]:

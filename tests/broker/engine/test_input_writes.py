@@ -256,6 +256,8 @@ async def test_feed_raises_no_alarm_for_the_past_of_an_unknown_sensor():
     "rule",
     [
         SILENT,
+        SILENT | {"query": packed.ROWS, "value": "value"},
+        SILENT | {"query": f"SELECT * {{ ?sensor :time ?time FILTER({SILENT['when']}) }}", "when": "true"},
         SILENT | {"query": "SELECT ?sensor (MAX(?t) AS ?time) { ?sensor :time ?t } GROUP BY ?sensor"},
     ],
 )
