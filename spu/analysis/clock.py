@@ -13,8 +13,9 @@ represents the sum. Any other use of NOW() is unpredictable, and the query is ev
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
@@ -86,7 +87,7 @@ class NowComparison(NamedTuple):
     offset_before_now_ns: int
 
 
-class _LinearTimeExpression(NamedTuple):
+class LinearTimeExpression(NamedTuple):
     """The value `now_coefficient` * NOW() + `variable_coefficient` * `variable` + `offset_ns` nanoseconds."""
 
     now_coefficient: int = 0
@@ -94,11 +95,11 @@ class _LinearTimeExpression(NamedTuple):
     variable: str = ""
     offset_ns: int = 0
 
-    def add_or_subtract(self, other: _LinearTimeExpression, sign: int) -> _LinearTimeExpression | None:
+    def add_or_subtract(self, other: LinearTimeExpression, sign: int) -> LinearTimeExpression | None:
         """Add `other` if `sign` is 1, or subtract it if `sign` is -1. Return None if both have a variable."""
         if self.variable and other.variable:
             return None
-        return _LinearTimeExpression(
+        return LinearTimeExpression(
             self.now_coefficient + sign * other.now_coefficient,
             self.variable_coefficient + sign * other.variable_coefficient,
             self.variable or other.variable,
@@ -111,6 +112,9 @@ class _LinearTimeExpression(NamedTuple):
         return abs(self.now_coefficient) == 1 and self.variable_coefficient == -self.now_coefficient
 
 
+_Aliases: TypeAlias = Mapping[str, LinearTimeExpression | None]  # the variables that BIND derives from NOW()
+
+
 def find_now_usage(parsed: ParsedSparql[Select]) -> NowFunctionUsage | None:
     """Find how a query uses NOW(). Return None if it does not."""
     if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in walk(parsed.syntax_tree)):
@@ -118,9 +122,9 @@ def find_now_usage(parsed: ParsedSparql[Select]) -> NowFunctionUsage | None:
     return _NowUsageFinder(parsed).find_usage()
 
 
-def find_now_comparison(condition: Expression) -> NowComparison | None:
+def find_now_comparison(condition: Expression, aliases: _Aliases) -> NowComparison | None:
     """Bring a comparison of one variable with NOW() into its simplest form. Return None for any other expression."""
-    difference = _subtract_comparison_sides(condition, {})
+    difference = _subtract_comparison_sides(condition, aliases)
     if difference is None or not difference.crosses_zero_once or not isinstance(condition, BinaryOperationChain):
         return None
     (operator,) = condition.operators
@@ -137,7 +141,7 @@ class _NowUsageFinder:
 
     def __init__(self, parsed: ParsedSparql[Select]) -> None:
         self._parsed_query = parsed
-        self._variables_derived_from_now: dict[str, _LinearTimeExpression] = {}
+        self._variables_derived_from_now: dict[str, LinearTimeExpression] = {}
         self._time_thresholds: set[TimeThreshold] = set()
         self._calendar_periods: set[CalendarPeriod] = set()
 
@@ -154,7 +158,7 @@ class _NowUsageFinder:
         return NowFunctionUsage(frozenset(self._time_thresholds), frozenset(self._calendar_periods), is_predictable)
 
     def _record_bind_of_now(self, bind: Bind) -> bool:
-        value = _to_linear_time_expression(bind.expression, self._variables_derived_from_now)
+        value = to_linear_time_expression(bind.expression, self._variables_derived_from_now)
         if value is None or not value.now_coefficient or bind.variable in self._variables_derived_from_now:
             return False
         self._variables_derived_from_now[bind.variable] = value
@@ -182,7 +186,7 @@ class _NowUsageFinder:
                 )
             return difference.crosses_zero_once or not difference.now_coefficient
         part, time = _match_date_part_function(expression)
-        value = None if time is None else _to_linear_time_expression(time, self._variables_derived_from_now)
+        value = None if time is None else to_linear_time_expression(time, self._variables_derived_from_now)
         if value is not None and value.now_coefficient == 1 and not value.variable:
             if part is not None:
                 self._calendar_periods.add(CalendarPeriod(part, value.offset_ns))
@@ -215,41 +219,38 @@ def _match_date_part_function(expression: Expression) -> tuple[str | None, Expre
     return None, None
 
 
-def _subtract_comparison_sides(
-    expression: Expression, aliases: dict[str, _LinearTimeExpression]
-) -> _LinearTimeExpression | None:
+def _subtract_comparison_sides(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
     """Return a comparison's left side minus its right side, if both are sums of NOW(), a variable and durations."""
     match expression:
         case BinaryOperationChain([operator], [left, right]) if operator in _COMPARISON_OPERATORS:
             left_sum, right_sum = (
-                _to_linear_time_expression(left, aliases),
-                _to_linear_time_expression(right, aliases),
+                to_linear_time_expression(left, aliases),
+                to_linear_time_expression(right, aliases),
             )
             return None if left_sum is None or right_sum is None else left_sum.add_or_subtract(right_sum, -1)
     return None
 
 
-def _to_linear_time_expression(
-    expression: Expression, aliases: dict[str, _LinearTimeExpression]
-) -> _LinearTimeExpression | None:
+def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
+    """Read an expression as a sum of NOW(), at most one variable, and durations. Return None if it is no such sum."""
     match expression:
         case Variable(name):
-            return aliases.get(name, _LinearTimeExpression(variable_coefficient=1, variable=name))
+            return aliases.get(name, LinearTimeExpression(variable_coefficient=1, variable=name))
         case FunctionCall("NOW"):
-            return _LinearTimeExpression(now_coefficient=1)
+            return LinearTimeExpression(now_coefficient=1)
         case FunctionCall(name, [argument]) if name in _VALUE_PRESERVING_FUNCTIONS:
-            return _to_linear_time_expression(argument, aliases)
+            return to_linear_time_expression(argument, aliases)
         case Term(constant) if (
             constant.kind is TermKind.STRING and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
         ):
             length = parse_xsd_duration_ns(
                 constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'")
             )
-            return None if length is None else _LinearTimeExpression(offset_ns=length)
+            return None if length is None else LinearTimeExpression(offset_ns=length)
         case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
-            total = _to_linear_time_expression(first, aliases)
+            total = to_linear_time_expression(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
-                term = _to_linear_time_expression(operand, aliases)
+                term = to_linear_time_expression(operand, aliases)
                 total = (
                     None if total is None or term is None else total.add_or_subtract(term, 1 if operator == "+" else -1)
                 )

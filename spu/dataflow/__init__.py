@@ -15,6 +15,7 @@ parameter (`spu/watch_list.py`), and an index finds the lists that have a change
 An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the
 caches show the *new* state of the dataset. A second view of each index undoes the write, and shows the *old* state.
 A path from a constant can also cache what that constant reaches, and update it from the changed links (`rooted_paths`).
+A lookup of the events in a window of time reads an index that has only the recent ones (`windows`).
 
 **Deltas.** A change is a collection of rows with weights. The *weight* is the number of copies that were added, and is
 negative for removed copies. The change of a join is a sum with one term for each of its tables:

@@ -64,6 +64,7 @@ from .rules import (
 )
 from .run import Run, WeightedRows
 from .tables import QuadTable, list_candidates
+from .windows import WindowIndex
 
 # Adds the rows of a join's head to `out`, for the solutions that extend the given weighted rows.
 JoinFunction: TypeAlias = Callable[[Run, WeightedRows, dict[tuple[Any, ...], int]], None]
@@ -123,10 +124,17 @@ class Compiler:
     varies.
     """
 
-    def __init__(self, plan: Plan, parameters: ParameterTable, tables: Mapping[Source, QuadTable | PathTable]) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        parameters: ParameterTable,
+        tables: Mapping[Source, QuadTable | PathTable],
+        windows: Mapping[Lookup, WindowIndex],
+    ) -> None:
         self.plan = plan
         self.parameters = parameters
         self.tables = tables
+        self.windows = windows
         self.order = JoinOrder(plan, parameters)
         self._namespace: dict[str, Any] = {"__builtins__": {"min": min, "len": len, "next": next, "set": set}}
         self._object_names: dict[int, str] = {}
@@ -458,7 +466,9 @@ class _FunctionWriter:
         slots = step.item.slots
         positions = tuple([at for at, slot in enumerate(slots) if slot in self.names] if known is None else known)
         table = self._compiler.get_rooted_table(step.item) or self._compiler.tables[step.item.source]
-        views = self._name_object(table.get_views(positions))
+        table_views = table.get_views(positions)
+        window = self._compiler.windows.get(step.item)
+        views = self._name_object(table_views if window is None else window.narrow_views(positions, table_views))
         return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"
 
     # --- detours ------------------------------------------------------------------------------------------------

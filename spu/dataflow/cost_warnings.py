@@ -55,6 +55,7 @@ from .rules import (
     TimeTest,
     Union,
     ValuesSource,
+    group_equal_slots,
     list_expression_slots,
     list_inner_bodies,
     list_links,
@@ -160,11 +161,7 @@ class _RuleShape:
         self._lookups = [item for item in items if isinstance(item, Lookup)]
         self._patterns = [lookup for lookup in self._lookups if isinstance(lookup.source, QuadSource)]
         self._expressions = [item.expression for item in items if isinstance(item, Filter | Compute)]
-        self._equal_slots: dict[Slot, set[Slot]] = {}
-        for item in items:
-            if isinstance(item, Equal) and UNBOUND not in {item.left, item.right}:
-                slots = self._get_equal_slots(item.left) | self._get_equal_slots(item.right)
-                self._equal_slots |= dict.fromkeys(slots, slots)
+        self._equal_slots = group_equal_slots(rule.body)
         self.aggregate_slots = {slot for _, _, slots in self._list_aggregates() for slot in slots}
 
     def _get_equal_slots(self, slot: Slot) -> set[Slot]:

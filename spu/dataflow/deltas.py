@@ -44,14 +44,13 @@ from .rules import (
     TimeTest,
     Union,
 )
-from .run import NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
+from .run import DUE_TIMESTAMPS, NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
 
 # The weight of each changed row. A row starts with the `ParameterRow` of its instance, and then has the head. If a
 # sensor's value goes from 20 to 21, the changes are `{(instance, sensor, 20): -1, (instance, sensor, 21): 1}`. Weights
 # that cancel out stay in the dictionary as zero.
 RowChanges: TypeAlias = dict[tuple[Any, ...], int]
 
-DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
 _MAX_REMEMBERED_KEY_SETS = 16
 
 _T = TypeVar("_T")

@@ -77,6 +77,7 @@ class Network:
         budget: The budget of the rule that is running. Tables count their lookups in the store toward it.
         cached_term_count: An estimate of what the tables have cached since `clear_caches` was last called.
         state_row_count: The rows that the operators of all plans store.
+        window_row_count: The links that the window indexes of all plans store.
         compile_queue: The plans that have functions left to compile.
     """
 
@@ -88,6 +89,7 @@ class Network:
         self.budget = Budget(math.inf, write_budget)
         self.cached_term_count = 0
         self.state_row_count = 0
+        self.window_row_count = 0
         self.compile_queue = CompileQueue()
         self._quad_tables: dict[str, _PredicateTables] = {}  # by their predicate's IRI
         self._path_tables: dict[PathSource, PathTable] = {}

@@ -43,6 +43,7 @@ from .rules import (
 )
 from .run import Allowance, Run
 from .tables import QuadTable
+from .windows import WindowIndex
 
 # Each instance's changed rows with their weights. Unlike in `RowChanges`, a row does not start with its instance.
 ChangesByInstance: TypeAlias = dict[ParameterRow, list[tuple[Row, int]]]
@@ -86,6 +87,7 @@ class Program:
         tables: The shared tables that the rules read.
         analyze: The function that analyzes queries.
         max_changed_rows: The limit on the rows of one change of results.
+        windows: The indexes that replace the tables for some lookups. The caller must keep them up to date.
     """
 
     def __init__(
@@ -95,12 +97,14 @@ class Program:
         tables: Mapping[Source, QuadTable | PathTable],
         analyze: QueryAnalyzer,
         max_changed_rows: int,
+        *,
+        windows: Mapping[Lookup, WindowIndex] | None = None,
     ) -> None:
         self._plan = plan
         self._parameters = parameters
         self.analyze = analyze
         self._max_changed_rows = max_changed_rows
-        self._compiler = Compiler(plan, parameters, tables)
+        self._compiler = Compiler(plan, parameters, tables, windows or {})
         self._rules = [CompiledRule(self._compiler, rule) for rule in plan.rules]
         self._has_operator_as_output = has_operator_as_output(plan)
         self.depends_on_choice = [plan.depends_on_choice(stage.rule) for stage in plan.stages]
@@ -289,7 +293,7 @@ def _create_operator(stage: Stage, query: Query) -> Operator:
     match stage:
         case AggregateStage(_, key_count, calls, separators):
             plan = _get_aggregate_plan(calls, separators)
-            return AggregateOperator(key_count, plan, has_computed_key=stage.has_computed_key)
+            return AggregateOperator(key_count, plan, has_costly_groups=stage.has_costly_groups)
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):

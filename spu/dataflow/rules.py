@@ -185,11 +185,24 @@ def reverse_path(path: Path) -> Path:
 
 
 @dataclass(frozen=True, slots=True)
+class TimeWindow:
+    """The condition that the term in a lookup's `event_column` has a time in `time_source`, at most `length_ns` ago."""
+
+    event_column: int
+    time_source: QuadSource
+    length_ns: int
+
+
+@dataclass(frozen=True, slots=True)
 class Lookup:
-    """An item that matches the rows of a table. `slots` has one slot for each of the table's columns."""
+    """An item that matches the rows of a table. `slots` has one slot for each of the table's columns.
+
+    If `window` is set, other items of the body reject the rows outside that window, so the lookup may skip them.
+    """
 
     source: Source
     slots: tuple[Slot, ...]
+    window: TimeWindow | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,6 +330,16 @@ def walk_items(body: Iterable[Item]) -> Iterator[Item]:
             yield from walk_items(inner)
 
 
+def group_equal_slots(body: Body) -> dict[Slot, set[Slot]]:
+    """Return, for each slot of an `Equal` at any depth, all slots with which it can share a term."""
+    groups: dict[Slot, set[Slot]] = {}
+    for item in walk_items(body):
+        if isinstance(item, Equal) and UNBOUND not in {item.left, item.right}:
+            slots = groups.get(item.left, {item.left}) | groups.get(item.right, {item.right})
+            groups |= dict.fromkeys(slots, slots)
+    return groups
+
+
 # --- plans ------------------------------------------------------------------------------------------------------------
 
 
@@ -363,9 +386,14 @@ class AggregateStage(_Stage):
     separators: tuple[str, ...] = ()
 
     @property
-    def has_computed_key(self) -> bool:
-        """Whether a group key comes from an expression, so that no index can find the solutions of one group."""
+    def has_costly_groups(self) -> bool:
+        """Whether finding the solutions of one group can read far more rows than the group has.
+
+        A window or a sub-SELECT can select a few of a sensor's past events, and no index finds a computed key.
+        """
         items = list(walk_items(self.rule.body))
+        if self.rule.reads(OperatorSource) or any(isinstance(item, TimeTest) for item in items):
+            return True
         computed = {item.target for item in items if isinstance(item, Compute)}
         for item in items:  # a union copies the variables of its branches
             if isinstance(item, Equal) and item.right in computed:

@@ -24,6 +24,7 @@ WeightedRows: TypeAlias = Collection[tuple[tuple[Any, ...], int]]
 # The arguments of `Budget.restart`: the steps that one rule may take, and its extra seconds for the size of the write.
 Allowance: TypeAlias = tuple[float, float]
 
+DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
 STEPS_PER_CHECK = 128  # between two readings of the clock; a step takes 0.2 to 10 microseconds
 
 _T = TypeVar("_T")
@@ -137,7 +138,7 @@ class Run:
         changed_keys: Everything that has changed so far: table objects, and the keys of `changes`.
         instance: The only `ParameterRow` whose changes are being computed, or None for all.
         evaluated_rows: The rows that `CompiledRule.evaluate` has found so far, so that a load can limit their number.
-        needs_large_reserves: Whether a new ranking should store as many successors of its top rows as it may.
+        needs_large_reserves: Whether a new operator should store as many successors or values as it may.
     """
 
     dataset: DatasetView

@@ -28,6 +28,9 @@ on each affected SPU, and then `Network.end_write`. When time alone can have cha
     running     returns the changes                   updates the operators and the stored results,
                                                       and returns the changes
 
+An instance without operators also collects the changed quads while it loads a window index (`windows`). Its rules
+could be too slow without that index.
+
 If a change removes a row that an instance's state lacks (`spu/mistakes.py`), the SPU loads that state again, and
 returns the difference between the old and the new results.
 
@@ -58,19 +61,19 @@ from triplewire.spu.pattern_index import WildcardQuadPattern, list_graph_masks
 from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
 from triplewire.spu.watch_list import WatchList
 
-from .deltas import DUE_TIMESTAMPS
 from .description import choose_label, describe_plan
 from .loading import StateLoader
 from .network import Network
-from .operators.operator import QueryState
+from .operators.operator import QueryState, RowBag
 from .operators.ranking import UNSORTABLE_VALUES, RankingOperator
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
 from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
+from .plan_windows import LoadedWindows, PlanWindows
 from .program import Outcome, Program, has_operator_as_output, is_selective
 from .rules import GraphMode, PathSource, Plan, QuadSource, RankingStage, Source, list_links
-from .run import Run
+from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
 _MAX_INITIAL_STEPS = 5000  # for the rules of a new instance; after that the store is faster
@@ -111,6 +114,8 @@ class _LoadedQuery(NamedTuple):
     evaluated: Bindings | None  # the results in order, unless the state gives those
     state: QueryState | None
     reachabilities: Sequence[LoadedReachability] = ()
+    windows: LoadedWindows = ()
+    needs_catch_up: bool = False  # whether the SPU collects the writes since the snapshot
 
 
 class DataflowSpu(Spu):
@@ -129,6 +134,7 @@ class DataflowSpu(Spu):
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
         self._path_loader = PathLoader(plan, network)
+        self._windows = PlanWindows(plan, network, analyze)
         self._compiled_instance_count = 0
         self._missed_writes: dict[QueryTemplateInstance, _MissedWrites] = {}
         self._errors: dict[QueryTemplateInstance, BrokerError] = {}
@@ -136,13 +142,18 @@ class DataflowSpu(Spu):
     # --- instances ----------------------------------------------------------------------------------------------
 
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
-        """Start computing changes for a query. If its operators are not loaded yet, collect the writes for them."""
+        """Start computing changes for a query. If its state is not loaded yet, collect the writes for that state."""
         self._prepare_program(instance)
         self._path_loader.add(instance, self._tables)
+        self._windows.add(instance.parameter_values)
         row = self._parameters.rows.get(instance.parameter_values)
-        if row is None and self.plan.stages:
+        if row is None and (self.plan.stages or self._windows.list_missing(instance.parameter_values)):
             self._missed_writes[instance] = _MissedWrites()
-            return
+        else:
+            self._start_running(instance)
+
+    def _start_running(self, instance: QueryTemplateInstance) -> None:
+        row = self._parameters.rows.get(instance.parameter_values)
         if row is None:
             self._parameters.add(row := ParameterRow(instance.parameter_values))
         row.instances += (instance,)
@@ -150,6 +161,7 @@ class DataflowSpu(Spu):
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop computing changes for a query. Its state is freed with the last query that shares it."""
         self._path_loader.remove(instance)
+        self._windows.remove(instance.parameter_values)
         if self._missed_writes.pop(instance, None) is None:
             row = self._parameters.rows[instance.parameter_values]
             row.instances = tuple(other for other in row.instances if other != instance)
@@ -175,7 +187,12 @@ class DataflowSpu(Spu):
         else:
             self._program.close()
         self._program = Program(
-            self.plan, self._parameters, self._tables, self._analyze, self._network.limits.result_rows
+            self.plan,
+            self._parameters,
+            self._tables,
+            self._analyze,
+            self._network.limits.result_rows,
+            windows=self._windows.indexes,
         )
         self._compiled_instance_count = count
         self._network.compile_queue.add(self, self._program.compile_ahead())
@@ -268,7 +285,7 @@ class DataflowSpu(Spu):
         with suppress(BrokerError):
             state = program.create_state(query, ParameterRow(instance.parameter_values), run, use_store=False)
             if sum(state.results.counts.values()) <= self._network.limits.result_rows:
-                loaded = self._add_paths(self._wrap_state(instance, state, dataset), instance, dataset, None)
+                loaded = self._add_indexes(self._wrap_state(instance, state, dataset), instance, dataset, None)
                 return self.install_initial_state(instance, loaded, dataset)
         self._stop_if_unused()
         return None
@@ -297,17 +314,22 @@ class DataflowSpu(Spu):
             BrokerError: The store cannot evaluate the query.
         """
         loaded = self._load_results_and_operators(query, instance, dataset, background)
-        return self._add_paths(loaded, instance, dataset, background)
+        return self._add_indexes(loaded, instance, dataset, background)
 
-    def _add_paths(
+    def _add_indexes(
         self,
         loaded: _LoadedQuery,
         instance: QueryTemplateInstance,
         dataset: DatasetView,
         background: BackgroundLoad | None,
     ) -> _LoadedQuery:
+        """Complete a loaded query with the indexes of its windows and paths."""
         row_count = len(loaded.evaluated.rows) if loaded.evaluated else loaded.state.size if loaded.state else 0
-        return loaded._replace(reachabilities=self._path_loader.load(instance, dataset, row_count, background))
+        return loaded._replace(
+            reachabilities=self._path_loader.load(instance, dataset, row_count, background),
+            windows=self._windows.load(loaded.query, instance.parameter_values, dataset),
+            needs_catch_up=instance in self._missed_writes,
+        )
 
     def _load_results_and_operators(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView, background: BackgroundLoad | None
@@ -331,33 +353,33 @@ class DataflowSpu(Spu):
         return StateLoader(self.plan, self._analyze, self._network.limits, self._network.budget.write_budget)
 
     def get_loaded_results(self, state: _LoadedQuery) -> Bindings | None:
-        """Return the store's results, unless the plan has operators, which keep the results current."""
-        return None if self.plan.stages else state.evaluated
+        """Return the store's results, unless `install_initial_state` brings them up to date."""
+        return None if self.plan.stages or state.needs_catch_up else state.evaluated
 
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: _LoadedQuery, dataset: DatasetView
     ) -> Bindings:
         """Store the state that `load_initial_state` has returned, and return the query's results.
 
-        If the plan has operators, this method applies the writes since the snapshot, and returns the current results.
-        Otherwise it returns the results at the snapshot.
+        If the plan has operators or `state.needs_catch_up`, this method applies the writes since the snapshot, and
+        returns the current results. Otherwise it returns the results at the snapshot.
 
         Raises:
             CannotRunOnCore: The state exceeds a limit (StateUnavailable), or the missed writes cannot be applied.
         """
         self._is_validated = True
         if not self.plan.stages:
-            assert state.evaluated is not None
-            self._install_paths(instance, state)
-            return state.evaluated
+            return self._install_without_operators(instance, state, dataset)
         missed = self._missed_writes.get(instance)
         row = self._parameters.rows.get(instance.parameter_values)
         if row is None:
             assert state.state is not None, "the row existed when the state was loaded, and has had this instance since"
             row = ParameterRow(instance.parameter_values, state.state)
             if missed is not None:
-                self._catch_up(row, missed, self._prepare_program(instance), dataset)
+                self._catch_up(instance, row, state.windows, dataset)
             self._account_for_state(state.state)
+            if missed is None:
+                self._windows.install(row.values, state.windows)
             self._prepare_program(instance)
             self._parameters.add(row)
         if self._missed_writes.pop(instance, None) is not None:
@@ -365,22 +387,45 @@ class DataflowSpu(Spu):
         self._install_paths(instance, state)
         return self._get_results(state, instance)
 
+    def _install_without_operators(
+        self, instance: QueryTemplateInstance, loaded: _LoadedQuery, dataset: DatasetView
+    ) -> Bindings:
+        assert loaded.evaluated is not None
+        results, values = loaded.evaluated, instance.parameter_values
+        if loaded.needs_catch_up:
+            results = _apply_change(results, self._catch_up(instance, ParameterRow(values), loaded.windows, dataset))
+            del self._missed_writes[instance]
+            self._start_running(instance)
+        else:
+            self._windows.install(values, loaded.windows)
+        self._install_paths(instance, loaded)
+        return results
+
     def _install_paths(self, instance: QueryTemplateInstance, loaded: _LoadedQuery) -> None:
         if loaded.reachabilities:
             self._prepare_program(instance)
             self._path_loader.install(instance, loaded.reachabilities, self._tables, self._parameters)
 
-    def _catch_up(self, row: ParameterRow, missed: _MissedWrites, program: Program, dataset: DatasetView) -> None:
-        """Apply the writes since the snapshot to a loaded state. Raises CannotRunOnCore."""
+    def _catch_up(
+        self, instance: QueryTemplateInstance, row: ParameterRow, windows: LoadedWindows, dataset: DatasetView
+    ) -> list[tuple[Row, int]]:
+        """Apply the writes since the snapshot to a loaded state, and return the change of the query's results.
+
+        Raises CannotRunOnCore.
+        """
+        missed = self._missed_writes[instance]
         if not missed.is_complete:
             raise TooManyRowsForCore("too much has changed since the snapshot")
+        self._prepare_program(instance)
+        self._windows.install(row.values, windows)
         allowance = self._network.limits.grant_allowance(len(missed.inserted) + len(missed.deleted), 1)
         with self._network.replay(QuadDelta(missed.inserted, missed.deleted), dataset):
             run = Run.start(dataset, self._network.budget)
             run.changed_keys = self._network.changed_tables
-            error = program.propagate(run, allowance, row).errors.get(row)
-        if error is not None:
+            outcome = self._run_program(run, allowance, row)
+        if (error := outcome.errors.get(row)) is not None:
             raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
+        return outcome.changes.get(row, [])
 
     def _account_for_state(self, state: QueryState) -> None:
         """Add a query's growth to the network's total of stored rows. Raise StateUnavailable if it exceeds a limit."""
@@ -461,11 +506,17 @@ class DataflowSpu(Spu):
         timestamps = run.changes[DUE_TIMESTAMPS] = [((term,), 1) for term in set(due_timestamps)]
         return self._propagate(run, len(timestamps))
 
+    def _run_program(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
+        assert self._program is not None, "the SPU has instances"
+        if not self._windows.indexes:
+            return self._program.propagate(run, allowance, only)
+        with self._windows.apply_changes(run, self._tables):
+            return self._program.propagate(run, allowance, only)
+
     def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Run the program, enforce the limits on state, and record the instances that must be abandoned."""
-        assert self._program is not None, "the SPU has instances"
         allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
-        outcome = self._program.propagate(run, allowance)
+        outcome = self._run_program(run, allowance)
         self._network.trim_caches()
         if outcome.errors:
             for row in [row for row, error in outcome.errors.items() if isinstance(error, InconsistentState)]:
@@ -520,6 +571,15 @@ class DataflowSpu(Spu):
 
 def _list_results(instance: QueryTemplateInstance, state: QueryState) -> Bindings:
     return Bindings(instance.column_names, tuple(state.results.find((), ())))
+
+
+def _apply_change(results: Bindings, change: Sequence[tuple[Row, int]]) -> Bindings:
+    """Return results with a change applied. New rows come last. Raises InconsistentState."""
+    if not change:
+        return results
+    rows = RowBag(results.bag().items())
+    rows.apply_change(change)
+    return Bindings(results.vars, tuple(rows.find((), ())))
 
 
 def _build_deltas(outcome: Outcome) -> dict[QueryTemplateInstance, BindingsDelta]:

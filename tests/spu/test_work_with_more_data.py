@@ -1,13 +1,18 @@
-"""With 16 times the data, an update of a path or of the latest observations takes at most twice the steps."""
+"""With 16 times the data, an update of a path, a window or the latest observations takes at most twice the steps."""
 
 from __future__ import annotations
 
+from itertools import product
 from random import Random
+from unittest.mock import patch
 
 import pytest
+from support.alarms import TW, AlarmBroker
+from support.clocked import SECOND, START, time_literal
 from support.counting_core import CountingCore
 from support.examples import slow_after
 from support.growth import GROWTH, count_work, observation, toggle
+from support.window_queries import WINDOW_FORMS, WINDOW_SPELLINGS, list_reading_triples, write_window_query
 
 from triplewire.spu.dataflow import tables, unit
 
@@ -100,3 +105,62 @@ def test_maximum_after_the_patterns_does_not_grow_with_the_history():
         core.update(f"INSERT DATA {{ {observation(1, length)} }}")
         work.append(count_work(core, toggle(observation(1, length + 1))))
     assert work[1] <= 2 * work[0]
+
+
+def insert_readings(broker, seconds, value):
+    """Insert readings of one sensor into the default graph and a named graph."""
+    triples = [":s1 :in :room1 ; :limit 0"]
+    for second in seconds:
+        triples += list_reading_triples(f":o{second + 10**6}", ":s1", time_literal(second), value)
+    text = " . ".join(triples)
+    broker.update(f"INSERT DATA {{ {text} GRAPH :g1 {{ {text} }} }}")
+
+
+def count_work_of_peaks(query, past_length, normal_value="0e0"):
+    """Return the steps that a subscription and an alarm rule take for two peaks. Neither may need an evaluation."""
+    with AlarmBroker() as broker:
+        insert_readings(broker, [*range(-100 - past_length, -100), -20], normal_value)
+        view = broker.subscribe(query)
+        broker.reload(alarms={"hot": {"query": query, "key": "s", "when": "?n > 0", "graph": "urn:alarms"}})
+        broker.pass_to(START + 1)
+        network = broker.subscriptions.network
+        network.clear_caches()
+        before = network.budget.step_count
+        for second, value in [(1, "2.5e0"), (50, "0e0"), (70, "0e0"), (80, "0.5e0"), (130, "0e0"), (150, "0e0")]:
+            with patch.object(broker.store, "evaluate", wraps=broker.store.evaluate) as evaluate:
+                broker.pass_to(START + second * SECOND)
+                insert_readings(broker, [second], value)
+            assert not evaluate.called
+            assert view.bag == broker.fresh(view.query)
+            broker.update(f"{TW} INSERT {{ GRAPH ?g {{ ?a tw:seenAt 1 }} }} WHERE {{ GRAPH ?g {{ ?a a tw:Alarm }} }}")
+        assert broker.counts == (2, 2)
+        return network.budget.step_count - before
+
+
+@pytest.mark.quick_cases(3)
+@pytest.mark.parametrize(
+    ("spelling", "form"),
+    dict.fromkeys(
+        [
+            *zip(WINDOW_SPELLINGS, WINDOW_FORMS, strict=True),
+            *product(["plain", "graph", "inner bind", "constant sensor"], WINDOW_FORMS),
+            *product(WINDOW_SPELLINGS, ["optional"]),
+        ]
+    ),
+)
+def test_window_does_not_grow_with_the_past(form, spelling):
+    query = write_window_query(form, spelling)
+    assert count_work_of_peaks(query, 20 * GROWTH) <= 1.2 * count_work_of_peaks(query, 20)
+
+
+def test_first_double_among_the_integers_of_a_window_does_not_read_the_past():
+    query = write_window_query("mean", "plain")
+    assert count_work_of_peaks(query, 70 * GROWTH, "0") <= 1.2 * count_work_of_peaks(query, 70, "0")
+
+
+def test_mean_of_the_latest_doubles_does_not_grow_with_the_past():
+    query = """SELECT ?s (AVG(?v) AS ?n) {
+        { SELECT ?sensor (MAX(?u) AS ?t) { ?any :by ?sensor ; :at ?u } GROUP BY ?sensor }
+        ?o :by ?sensor ; :at ?t ; :v ?v . ?sensor :in ?s
+    } GROUP BY ?s"""
+    assert count_work_of_peaks(query, 70 * GROWTH) <= 1.2 * count_work_of_peaks(query, 70)

@@ -15,6 +15,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import BackgroundPreferred, BrokerError, EvaluationTooSlow, RequestError
 from triplewire.broker.model import (
+    ClockTick,
     Failure,
     Notification,
     OffloadedTaskDone,
@@ -30,6 +31,7 @@ from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.naive import NaiveSpu
 
+from .clocked import START
 from .stores import embedded
 
 
@@ -219,3 +221,32 @@ class RandomlyDeferringCore:
         while self.results_by_spuid:
             self.unsubscribe()
         assert (self.subscriptions.network.table_count, self.subscriptions.network.state_row_count) == (0, 0)
+        assert self.subscriptions.network.window_row_count == 0
+
+
+class CoreWithFakeClock(RandomlyDeferringCore):
+    """A core that sends evaluations to the background at random, and whose clock the test sets."""
+
+    def __init__(self, seed):
+        self.now = START
+        super().__init__(seed, forks=False, clock=lambda: self.now)
+
+    def pass_to(self, now):
+        self.now = now
+        if self.rng.random() < 0.8:  # otherwise the tick comes late
+            self.tick()
+
+    def tick(self):
+        if self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= self.now:
+            self.take(ClockTick())
+
+    def run_until_idle(self):
+        """Run ticks and background tasks until nothing is due."""
+        for _ in range(1000):
+            if not self.tasks and (
+                self.core.next_clock_tick_at_ns is None or self.core.next_clock_tick_at_ns > self.now
+            ):
+                return
+            self.work()
+            self.tick()
+        raise AssertionError("the core never becomes idle")

@@ -46,11 +46,12 @@ class AccumulatedSubscription:
 class ManualClockCore:
     """Broker core whose current time, `now`, is set by the test."""
 
-    def __init__(self, every_s: float = 10.0) -> None:
+    def __init__(self, every_s: float = 10.0, *, union_default_graph: bool = False) -> None:
         self.now = START
-        self.store = embedded()
+        self.store = embedded(union_default_graph=union_default_graph)
+        analyze = partial(ANALYSE, union_default_graph=union_default_graph)
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
+            LimitsConfig(), analyze_query=analyze, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
         self.views_by_spuid: dict[str, AccumulatedSubscription] = {}

@@ -34,6 +34,7 @@ _MAX_SELECTED_GROUPS = 1000  # with more, evaluating all groups is usually cheap
 _MIN_GROUP_SIZE_FOR_SUCCESSORS = 256
 _MAX_GROUPS_LOADED_WITH_SUCCESSORS = 64  # each takes a query; the others read theirs when an extreme is removed
 _MAX_OPTIONAL_VALUES = 200_000  # for one argument; reading more would delay the initial results by seconds
+_MAX_VALUES_OF_EXACT_SUMS = 20_000  # these are needed only once a double or a text arrives among them
 
 
 class GroupReader:
@@ -160,6 +161,6 @@ def _list_groups_for_successors(totals_by_group: Mapping[Row, RunningTotals]) ->
 
 
 def _are_values_worth_reading(all_totals: Collection[RunningTotals]) -> bool:
-    if all(totals.are_exact_sums for totals in all_totals):
-        return False
-    return 0 < sum(totals.bound_value_count for totals in all_totals if totals.can_use_values) <= _MAX_OPTIONAL_VALUES
+    value_count = sum(totals.bound_value_count for totals in all_totals if totals.can_use_values)
+    are_exact = all(totals.are_exact_sums for totals in all_totals)
+    return 0 < value_count <= (_MAX_VALUES_OF_EXACT_SUMS if are_exact else _MAX_OPTIONAL_VALUES)

@@ -110,7 +110,7 @@ class OperatorInputs(Protocol):
 
     @property
     def needs_large_reserves(self) -> bool:
-        """Whether a ranking should load as many successors as it may, because its query has been too slow."""
+        """Whether an operator should load all successors or values that it may, because its query has been too slow."""
 
     def spend(self, steps: int = 1) -> None:
         """Count work toward the query's budget. A step is about the work for one row."""

@@ -54,6 +54,13 @@ class SourceQuery:
     projection: str
     body: str  # the WHERE clause, GROUP BY and HAVING
 
+    @classmethod
+    def create(cls, original: Query, parsed: ParsedSparql[Select], projection: str, body: str) -> SourceQuery:
+        """Create a query with the BASE and the FROM clauses of `original`, whose syntax tree is `parsed`."""
+        clauses = [f"FROM {graph.text}" for graph in parsed.syntax_tree.default_graphs]
+        clauses += [f"FROM NAMED {graph.text}" for graph in parsed.syntax_tree.named_graphs]
+        return cls(original, parsed.prologue.base_declaration, " ".join(clauses), projection, body)
+
     def build(self, modifiers: str = "") -> Query:
         """Return the query, followed by further solution modifiers."""
         text = f"{self.base_declaration} SELECT {self.projection} {self.dataset_clauses} {self.body} {modifiers}"
@@ -177,10 +184,7 @@ class SelectSource:
         return f"{{ GRAPH {graph} {where} }}"
 
     def _create_query(self, projection: str, body: str) -> SourceQuery:
-        root = self.parsed.syntax_tree
-        clauses = [f"FROM {graph.text}" for graph in root.default_graphs]
-        clauses += [f"FROM NAMED {graph.text}" for graph in root.named_graphs]
-        return SourceQuery(self.query, self.parsed.prologue.base_declaration, " ".join(clauses), projection, body)
+        return SourceQuery.create(self.query, self.parsed, projection, body)
 
 
 def _format_expression(expression: Expression, rewriter: SparqlTextRewriter) -> str:

@@ -5,7 +5,7 @@ solutions. If that cannot be exact, as for texts among numbers, the aggregate is
 values. If those are not stored, `StoreEvaluationRequired` is raised, and the store evaluates the group.
 
 An aggregate with DISTINCT needs the values. For other aggregates they are *optional*: the operator stores them only if
-the store cannot evaluate one group without the others, and can drop them at any time.
+evaluating one group is costly, and can drop them at any time.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.clock import find_now_comparison
+from triplewire.spu.analysis.clock import LinearTimeExpression, find_now_comparison, to_linear_time_expression
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.functions import COMPARISONS
 from triplewire.spu.dataflow.rules import (
@@ -43,12 +43,15 @@ class ExpressionPlanner(TriplePlanner, ABC):
         time_aliases: For each variable such as ?limit in `BIND(NOW() - "PT5M"^^xsd:duration AS ?limit)`, its slot and
             its expression. The slot never gets a value. The planner substitutes the expression wherever the variable is
             used, so that NOW() occurs only in `TimeTest` items.
+        slots_without_value: The slots of those variables, also after an OPTIONAL or a UNION. No rule may use them.
     """
 
     def __init__(self, analysis: QueryAnalysis, query: Query) -> None:
         super().__init__(analysis, query)
         self.aggregate_slots: dict[tree.Expression, Slot] = {}
         self.time_aliases: dict[Slot, Expression] = {}
+        self.slots_without_value: set[Slot] = set()
+        self._alias_sums: dict[Slot, LinearTimeExpression | None] = {}
         self._uses_now = analysis.time_dependence is not None
 
     @abstractmethod
@@ -91,6 +94,8 @@ class ExpressionPlanner(TriplePlanner, ABC):
                 raise UnsupportedQuery("NOW()")
             fragment.scope[name] = Binding(slot := self.create_slot(name), False)
             self.time_aliases[slot] = value
+            self.slots_without_value.add(slot)
+            self._alias_sums[slot] = to_linear_time_expression(expression, self._find_alias_sums(fragment))
         else:
             binding = fragment.scope[name] = self._bind_to_slot(value, fragment, name)
             if self.slot_names.get(binding.slot) == "":
@@ -168,10 +173,13 @@ class ExpressionPlanner(TriplePlanner, ABC):
         timestamps = [slot for slot in list_expression_slots(call) if slot not in self.constants]
         if len(timestamps) != 1:
             raise UnsupportedQuery("NOW()")
-        uses_alias = any(fragment.get_slot(name) in self.time_aliases for name in expression.variables)
-        comparison = None if uses_alias else find_now_comparison(expression)
+        comparison = find_now_comparison(expression, self._find_alias_sums(fragment))
         fragment.items.append(test := TimeTest(self.create_slot(), timestamps[0], call, comparison))
         return test.target
+
+    def _find_alias_sums(self, fragment: Fragment) -> dict[str, LinearTimeExpression | None]:
+        """Return the sum for which each of a fragment's `time_aliases` stands, or None for one that is no sum."""
+        return {name: self._alias_sums[slot] for name, (slot, _) in fragment.scope.items() if slot in self._alias_sums}
 
 
 def _build_call(expression: tree.Expression, operands: list[Expression]) -> Call:

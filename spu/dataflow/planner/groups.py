@@ -110,7 +110,7 @@ class GroupPlanner(ExpressionPlanner, ABC):
             elif theirs.is_certain and not is_split:
                 # With two branches, the usual case can look the value up instead of comparing it with all.
                 branches = [[Equal(ours.slot, other), *items] for other in (UNBOUND, theirs.slot)]
-                outputs = [binding.slot for binding in right.scope.values()]
+                outputs = [slot for slot, _ in right.scope.values() if slot not in self.slots_without_value]
                 items, is_split = [self.create_union(branches, first_right_slot, outputs)], True
             elif ours.is_certain and not is_split and _can_split_for_operator(left, right):
                 # The same for a sub-SELECT after the patterns, whose MAX, for example, may be unbound.
@@ -144,6 +144,9 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 scope[name] = common
                 continue
             scope[name] = Binding(self.create_slot(name), all(binding and binding.is_certain for binding in bindings))
+            if any(branch.get_slot(name) in self.slots_without_value for branch in branches):
+                self.slots_without_value.add(scope[name].slot)
+                continue
             outputs.append(scope[name].slot)
             if all((branch.get_slot(name), context.graph_slot) in self.node_slots for branch in branches):
                 self.node_slots.add((scope[name].slot, context.graph_slot))

@@ -46,6 +46,7 @@ from triplewire.spu.instances import QueryTemplateInstance
 from .groups import GroupPlanner
 from .lists import ListConstant
 from .triples import Binding, Context, Fragment, check_size
+from .windows import mark_windows
 
 _ESTIMATED_OPERATOR_ROWS = 500
 # The analysis reports these features too, but the dataflow has operators for them.
@@ -170,9 +171,9 @@ class _QueryPlanner(GroupPlanner):
     def _create_rule(self, fragment: Fragment, head: Sequence[Slot]) -> Rule:
         check_size(fragment.items)
         slots = {*head, *(slot for item in walk_items(fragment.items) for slot in list_slots(item))}
-        if not slots.isdisjoint(self.time_aliases):
+        if not slots.isdisjoint(self.slots_without_value):
             raise UnsupportedQuery("NOW()")
-        return Rule(tuple(fragment.items), tuple(head))
+        return Rule(mark_windows(tuple(fragment.items)), tuple(head))
 
     def _add_stage(self, stage: Stage, solutions: _Solutions, slots: Sequence[Slot], row_count: int) -> None:
         """Append a stage to the plan, and replace the items of `solutions` with a lookup of its rows into `slots`."""

@@ -126,4 +126,4 @@ def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
 )
 def test_only_a_comparison_of_one_variable_with_now_is_simplified(condition, expected):
     *_, element = parse(f"SELECT ?s {{ ?s :p ?t ; :q ?u FILTER({condition}) }}").syntax_tree.where.elements
-    assert find_now_comparison(element.expression) == expected
+    assert find_now_comparison(element.expression, {}) == expected

@@ -6,7 +6,7 @@ from random import Random
 from unittest.mock import Mock, patch
 
 import pytest
-from support.background_evaluation import RandomlyDeferringCore
+from support.background_evaluation import CoreWithFakeClock
 from support.clocked import PROLOGUE, SECOND, START, time_literal
 from support.examples import examples
 from support.timed_queries import random_timed_query, random_timed_update
@@ -15,34 +15,6 @@ from triplewire.broker.engine.background import core_retries
 from triplewire.broker.engine.result_cache import InitialResultCache
 from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import ClockTick, Query, Update
-
-
-class CoreWithFakeClock(RandomlyDeferringCore):
-    """A core that sends evaluations to the background at random, and whose clock the test sets."""
-
-    def __init__(self, seed):
-        self.now = START
-        super().__init__(seed, forks=False, clock=lambda: self.now)
-
-    def pass_to(self, now):
-        self.now = now
-        if self.rng.random() < 0.8:  # otherwise the tick comes late
-            self.tick()
-
-    def tick(self):
-        if self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= self.now:
-            self.take(ClockTick())
-
-    def run_until_idle(self):
-        """Run ticks and background tasks until nothing is due."""
-        for _ in range(1000):
-            if not self.tasks and (
-                self.core.next_clock_tick_at_ns is None or self.core.next_clock_tick_at_ns > self.now
-            ):
-                return
-            self.work()
-            self.tick()
-        raise AssertionError("the core never becomes idle")
 
 
 @pytest.mark.quick_cases(2)
