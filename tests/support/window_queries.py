@@ -10,6 +10,7 @@ WINDOW_FORMS = {
     "maximum": "SELECT ?s (MAX(?v) AS ?n) { SENSOR READING RECENT } GROUP BY ?s",
     "rows": "SELECT ?s (?v AS ?n) { SENSOR READING RECENT }",
     "distinct": "SELECT DISTINCT ?s (1 AS ?n) { SENSOR HOT }",
+    "nested distinct": "SELECT ?s (1 AS ?n) { { SELECT DISTINCT ?s { SENSOR HOT } } }",
     "exists": "SELECT ?s (1 AS ?n) { SENSOR FILTER EXISTS { HOT } }",
     "own limit": "SELECT ?s (1 AS ?n) { SENSOR ?s :limit ?max FILTER EXISTS { READING RECENT FILTER(?v > ?max) } }",
     "optional count": "SELECT ?s (COUNT(?o) AS ?n) { SENSOR OPTIONAL { HOT } } GROUP BY ?s",
@@ -30,6 +31,7 @@ WINDOW_SPELLINGS = {
     "inner bind": {"RECENT": f"BIND({_CUTOFF} AS ?since) FILTER(?since < xsd:dateTime(?t))"},
     "age": {"RECENT": "BIND(NOW() - ?t AS ?age) FILTER(?age <= 'PT1M'^^xsd:duration && ?t <= NOW())"},
     "constant sensor": {"READING": _READING.replace("?s", ":s1")},
+    "constant property": {"READING": f"?o :of :heat . {_READING}"},
     "watch list": {"SENSOR": "VALUES ?s { :s1 :s3 }"},
     "inverse link": {"READING": "?s :made ?o . ?o a :Reading ; :at ?t ; :v ?v ."},
 }
@@ -49,5 +51,5 @@ def write_window_query(form, spelling):
 
 def list_reading_triples(name, sensor, time, value):
     """Return the triples of a reading, for all spellings."""
-    properties = [f":by {sensor}", f":at {time}", f":v {value}", "a :Reading"]
+    properties = [f":by {sensor}", f":at {time}", f":v {value}", ":of :heat", "a :Reading"]
     return [f"{sensor} :made {name}", *(f"{name} {pair}" for pair in properties)]

@@ -315,7 +315,8 @@ class _QueryPlanner(GroupPlanner):
         """Plan DISTINCT, as a `Distinct` item that stores nothing or as an operator that counts each row's solutions.
 
         The item looks up a row's other solutions after each change. That is cheap if a column is the subject of a
-        pattern, because a subject has few solutions. An object, such as a class or a status, can have any number.
+        pattern, because a subject has few solutions. An object, such as a class or a status, can have any number. So can
+        a sensor with the events of a window.
         """
         fragment, columns = solutions.fragment, solutions.source.columns
         slots = list(map(fragment.get_slot, columns))
@@ -324,9 +325,12 @@ class _QueryPlanner(GroupPlanner):
         }
         if not solutions.can_feed_row_stage or any(slot in subjects for slot in slots if slot >= 0):
             body = tuple(fragment.items)
-            fragment.items = [Distinct(body, self.list_shared_slots([body], solutions.first_slot, slots))]
-        else:
-            self._add_row_stage(DistinctStage(self._create_rule(fragment, slots)), solutions, _ESTIMATED_OPERATOR_ROWS)
+            distinct = Distinct(body, self.list_shared_slots([body], solutions.first_slot, slots))
+            has_window = mark_windows((distinct,)) != (distinct,)
+            if not (has_window and solutions.can_feed_row_stage):
+                fragment.items = [distinct]
+                return
+        self._add_row_stage(DistinctStage(self._create_rule(fragment, slots)), solutions, _ESTIMATED_OPERATOR_ROWS)
 
     def _add_reduced(self, solutions: _Solutions) -> None:
         """Plan REDUCED like DISTINCT. It always takes an operator, because the store keeps some of the duplicates."""

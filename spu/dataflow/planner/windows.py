@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
 from triplewire.spu.dataflow.join_order import RDF_TYPE
 from triplewire.spu.dataflow.rules import (
@@ -30,17 +31,22 @@ def mark_windows(body: Body) -> Body:
     return _WindowMarker(body).mark(body)
 
 
+class _Link(NamedTuple):
+    """A pattern between an event and its origin, such as a sensor or a class."""
+
+    pattern: Lookup
+    event_column: int
+    origin: Slot
+    is_class: bool
+
+
 class _WindowMarker:
     """A rewriter of the bodies of one rule."""
 
     def __init__(self, rule_body: Body) -> None:
         self._equal_slots = group_equal_slots(rule_body)
-        # The slots that have values where a term of the rule can start (see `deltas`).
-        self._starts = [
-            self._add_equal_slots(item.slots)
-            for item in walk_items(rule_body)
-            if isinstance(item, Lookup | Exists | Distinct)
-        ]
+        # The items at which a term of the rule can start (see `deltas`).
+        self._starts = [item for item in walk_items(rule_body) if isinstance(item, Lookup | Exists | Distinct)]
 
     def _add_equal_slots(self, slots: Iterable[Slot]) -> set[Slot]:
         return {other for slot in slots for other in self._equal_slots.get(slot, [slot])}
@@ -50,8 +56,9 @@ class _WindowMarker:
         marked_links: dict[Item, Item] = {}
         for time, length_ns in _find_recent_times(body):
             assert isinstance(time.source, QuadSource)
-            for link, event_column in self._list_links(body, time):
-                marked_links[link] = replace(link, window=TimeWindow(event_column, time.source, length_ns))
+            for link in self._choose_links(body, time):
+                window = TimeWindow(link.event_column, time.source, length_ns)
+                marked_links[link.pattern] = replace(link.pattern, window=window)
         return tuple(marked_links.get(item) or self._mark_nested(item) for item in body)
 
     def _mark_nested(self, item: Item) -> Item:
@@ -62,23 +69,29 @@ class _WindowMarker:
                 return replace(item, body=self.mark(item.body))
         return item
 
-    def _list_links(self, body: Body, time: Lookup) -> list[tuple[Lookup, int]]:
-        """List the patterns through which a term can reach the subjects of `time`, each with the subjects' column."""
+    def _choose_links(self, body: Body, time: Lookup) -> list[_Link]:
+        """Return the links through which a term can reach the events, which are the subjects of `time`."""
         event = time.slots[0]
-        other_starts = [slots for slots in self._starts if event not in slots]
-        if event < 0 or not other_starts:
+        starts = [item for item in self._starts if event not in self._add_equal_slots(item.slots)]
+        if event < 0 or not starts:
             return []
-        links: list[tuple[Lookup, int]] = []
-        class_links: list[tuple[Lookup, int]] = []
-        for pattern, source in _list_patterns(body):
-            if pattern == time or pattern.slots[2:] != time.slots[2:]:
-                continue
-            for column in (0, 1):
-                origins = self._add_equal_slots([pattern.slots[1 - column]])
-                is_reached = min(origins) < 0 or any(origins & slots for slots in other_starts)
-                if pattern.slots[column] == event and is_reached:
-                    (class_links if source.predicate == RDF_TYPE else links).append((pattern, column))
-        return links or class_links  # a join reads the members of a class only if it has no other way
+        links = list(_list_links(body, time))
+        if any(link.origin < 0 and not link.is_class for link in links):
+            # A query about one sensor must not index the events of all. Its joins can go through the constant.
+            starts = [item for item in starts if not isinstance(item, Lookup)]
+        known = {slot for item in starts for slot in item.slots}
+        links = [
+            link for link in links if any(slot < 0 or slot in known for slot in self._add_equal_slots([link.origin]))
+        ]
+        return [link for link in links if not link.is_class] or links  # a join reads a class only as a last resort
+
+
+def _list_links(body: Body, time: Lookup) -> Iterator[_Link]:
+    """Yield the other patterns that have the subject of `time` at one end, and are in the same graph."""
+    for pattern, source in _list_patterns(body):
+        if pattern != time and pattern.slots[2:] == time.slots[2:] and time.slots[0] in pattern.slots[:2]:
+            column = pattern.slots.index(time.slots[0])
+            yield _Link(pattern, column, pattern.slots[1 - column], source.predicate == RDF_TYPE)
 
 
 def _find_recent_times(body: Body) -> Iterator[tuple[Lookup, int]]:

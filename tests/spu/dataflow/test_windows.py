@@ -131,7 +131,7 @@ def test_instances_share_an_index_that_drops_expired_and_deleted_events():
 def test_index_for_a_constant_sensor_has_no_other_sensors():
     core = ManualClockCore()
     core.update(f"{write_readings(':s1', [0])} ; {write_readings(':s2', [0])}")
-    core.subscribe(write_window_query("exists", "constant sensor"))
+    core.subscribe(write_window_query("rows", "constant sensor").replace(":v ?v .", ":v ?v . ?s :made ?o ."))
     core.update(write_readings(":s2", [1]))
     assert core.subscriptions.network.window_row_count == 1
 
@@ -159,6 +159,27 @@ def test_window_over_a_limit_works_without_its_index(limit, initial_count):
     for second, row_count in [(68, 1), (70, 0)]:
         core.pass_to(START + second * SECOND)
         assert view.bag.total() == row_count
+
+
+def test_distinct_does_not_read_a_long_window():
+    core = ManualClockCore()
+    core.update(f"{INSERT_SENSORS} ; {write_readings(':s1', range(300))}")
+    view = core.subscribe(write_window_query("distinct", "plain").replace("?v > 0", "?v > 1"))
+    budget = core.subscriptions.network.budget
+    before = budget.step_count
+    core.update("INSERT DATA { :s1_0 :v 2 }")
+    assert view.bag.total() == 1
+    assert budget.step_count - before < 300
+
+
+def test_cutoff_that_an_optional_may_leave_unbound_is_not_substituted():
+    core = ManualClockCore()
+    view = core.subscribe(
+        """SELECT ?o { ?o :by ?s ; :at ?t OPTIONAL { ?s :limit 0 BIND(NOW() - 'PT1M'^^xsd:duration AS ?since) }
+            FILTER(?t > ?since) }"""
+    )
+    core.update(f"{INSERT_SENSORS} ; {write_readings(':s1', [-90, 0])} ; {write_readings(':s2', [0])}")
+    assert view.bag.total() == 1
 
 
 def test_query_whose_result_flips_during_its_load_does_not_read_the_past():
