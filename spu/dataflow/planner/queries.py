@@ -315,8 +315,8 @@ class _QueryPlanner(GroupPlanner):
         """Plan DISTINCT, as a `Distinct` item that stores nothing or as an operator that counts each row's solutions.
 
         The item looks up a row's other solutions after each change. That is cheap if a column is the subject of a
-        pattern, because a subject has few solutions. An object, such as a class or a status, can have any number. So can
-        a sensor with the events of a window.
+        pattern, because a subject has few solutions. An object, such as a class or a status, can have any number.
+        So can a sensor with the events of a window.
         """
         fragment, columns = solutions.fragment, solutions.source.columns
         slots = list(map(fragment.get_slot, columns))

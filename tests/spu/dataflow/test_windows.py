@@ -114,6 +114,25 @@ def write_readings(sensor, seconds):
     return f"INSERT DATA {{ {' . '.join(triple for triples in readings for triple in triples)} }}"
 
 
+@pytest.mark.parametrize("is_loaded", [False, True])
+@pytest.mark.parametrize(
+    ("time", "second"),
+    [(time_literal(-60), 0), (time_literal(0).replace("Z", ""), 30)],
+    ids=["at the cutoff", "without a zone"],
+)
+def test_index_has_each_copy_of_a_barely_recent_event(time, second, is_loaded):
+    core = ManualClockCore(union_default_graph=True)
+    insert = f"INSERT DATA {{ :o :by :s1 ; :at {time} GRAPH :g1 {{ :o :by :s1 }} }}"
+    if is_loaded:
+        core.update(insert)
+    view = core.subscribe("SELECT * { ?s :in ?room . ?o :by ?s ; :at ?t FILTER(NOW() - ?t <= 'PT1M'^^xsd:duration) }")
+    core.update(insert)
+    core.pass_to(START + second * SECOND)
+    core.update("INSERT DATA { :s1 :in :room1 }")
+    assert core.subscriptions.network.window_row_count == 1
+    assert view.bag == core.fresh(view.query)
+
+
 def test_instances_share_an_index_that_drops_expired_and_deleted_events():
     core = ManualClockCore()
     network = core.subscriptions.network
