@@ -45,6 +45,7 @@ from . import forwarded_elements, history_edits, restricted_writes
 from .last_record import LAST_SEQUENCE_HEADER
 from .leader import create_leader_client
 
+_STEP_TIMEOUT_S = 0.02
 _MAX_CACHED_UPDATE_RESULTS = 1000
 
 
@@ -143,7 +144,9 @@ class UpdateForwarder:
     async def _forward_elements(self, update: Update, *, needs_outcomes: bool) -> UpdateResult:
         url, content = self._journal_url + forwarded_elements.SUBPATH, forwarded_elements.encode_request(update)
         headers = _build_headers(update)
-        response = await _await_response(self._http.post(url, content=content, headers=headers))
+        step_count = len(update.elements.times) if update.elements else 0  # at most
+        timeout = httpx.Timeout(self._config.timeout_s, read=self._config.timeout_s + _STEP_TIMEOUT_S * step_count)
+        response = await _await_response(self._http.post(url, content=content, headers=headers, timeout=timeout))
         # A follower that may write only some graphs can still send plain updates.
         is_restricted = response.status_code == httpx.codes.FORBIDDEN and not needs_outcomes
         if not is_restricted and response.status_code not in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:

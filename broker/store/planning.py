@@ -12,6 +12,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.update.blank_nodes import keep_unchanged_blank_nodes
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.elements import ElementPlan, plan_elements
+from triplewire.broker.update.pieces import plan_in_pieces
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.refusals import check_refusals
 from triplewire.broker.update.snapshots import plan_snapshot
@@ -75,6 +76,8 @@ class UpdatePlanning:
     def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
         plan = partial(self._plan_with_effects, store)
         if (result := plan_snapshot(store, update, plan, self._prepared_planner)) is not None:
+            return result
+        if (result := plan_in_pieces(store, update, self._prepared_planner)) is not None:
             return result
         effects: list[Effect] = []
         delta = self._prepared_planner.compute_delta(store, update, effects)

@@ -22,10 +22,10 @@ from typing import Any, NamedTuple, TypeAlias
 
 from pyoxigraph import Quad
 
-from triplewire.broker.model import ElementOutcome, QuadDelta, Update
+from triplewire.broker.model import ElementOutcome, Elements, QuadDelta, Update
 from triplewire.broker.sparql.lexer import tokens
 
-from .combined import combine_updates
+from .combined import build_element_update
 from .effects import Effect, merge_effects
 from .reading_order import find_outdated_elements, select_observations
 
@@ -101,7 +101,7 @@ def _run_elements(update: Update, indexes: Sequence[int], plan: PlanFunction) ->
     assert elements is not None
     if not indexes and elements.before is None:
         return _Run(QuadDelta(frozenset(), frozenset()), _NO_EFFECT, ())
-    combined = combine_updates([elements.updates[index] for index in indexes], elements.before)
+    combined = build_element_update(Elements([elements.updates[index] for index in indexes], elements.before))
     return _group_effects(*plan(replace(combined, rights=update.rights)), elements.before, len(indexes))
 
 

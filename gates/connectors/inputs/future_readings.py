@@ -19,7 +19,7 @@ _REPORT_S = 3600
 def describe_future_reading(converted: ConvertedMessage) -> str:
     """Return the topic and the values of a message's first reading from the future, which identify its device."""
     values = next(element.values for element in converted.elements if element.outcome is ElementOutcome.FUTURE) or {}
-    text = ", ".join(f"?{name} = {str(value)!r:.80}" for name, value in values.items())
+    text = ", ".join(f"{name} = {str(value)!r:.80}" for name, value in values.items())
     return f"{converted.message.topic:.200} ({text:.300})"
 
 

@@ -148,7 +148,7 @@ class SetAsideRetrier:
             )
         converted = settings.converter.convert(self._ledger.reveal_secrets(stored.message), stored.element_names)
         if not converted.elements or len(converted.elements) < len(stored.element_names or ()):
-            raise MalformedRequest("the setting `each` does not select the message's elements")
+            raise MalformedRequest("the setting `each` or `values` no longer selects the message's elements")
         converted.filters = False
         converted.mark_set_aside(self._messages.find_elements(_get_delivery_key(stored)))
         converted.raise_if_refused()

@@ -24,6 +24,8 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, StoreError, ValidationFailed
 from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
+from triplewire.broker.update import overlay, pieces
+from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 from triplewire.gates.connectors.post import Post
 
 NOW_MINUTE = 1000
@@ -108,6 +110,21 @@ async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
         for message in packed.pack_as_uploads(rng, readings):
             assert (await site.post(message)).elements["changed"] == len(message)
         assert await site.list_alarms() == packed.compute_alarms(readings)
+
+
+@pytest.mark.parametrize("form", packed.FORMS)
+async def test_message_that_is_planned_in_pieces_has_the_same_effect(monkeypatch, form):
+    async def apply_messages():
+        readings = packed.generate_readings(random.Random(1), 10)
+        async with running_site(packed.FORMS[form]) as site:
+            outcomes = [await site.post(random.Random(seed).sample(readings, 30)) for seed in range(3)]
+            return outcomes, site.broker.select(packed.ROWS), site.observation_count
+
+    expected = await apply_messages()
+    monkeypatch.setattr(pieces, "MAX_PIECE_ELEMENTS", 4)
+    monkeypatch.setattr(overlay, "_MAX_BUILT_QUADS", 40)
+    monkeypatch.delattr(GeneralUpdatePlanner, "compute_delta")
+    assert await apply_messages() == expected
 
 
 async def test_each_moment_is_one_step_and_late_readings_begin_none():
