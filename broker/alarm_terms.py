@@ -71,6 +71,11 @@ class RuleTerms(NamedTuple):
         )
 
 
+def is_key_property(predicate: NamedNode) -> bool:
+    """Check whether a predicate is the `open_for` or the `pending_for` of some rule."""
+    return predicate.value.startswith(_RULE_PREFIX) and predicate.value.endswith(("#openFor", "#pendingFor"))
+
+
 def get_graph_iri(graph: SourceGraph) -> NamedNode:
     """Return the IRI that stands for a graph as the object of `STORED_IN`."""
     return graph if isinstance(graph, NamedNode) else _DEFAULT_GRAPH_IRI

@@ -33,6 +33,7 @@ _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 # A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
 _EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * NS_PER_SECOND, 14 * 3600 * NS_PER_SECOND)
 _MAX_STALE_HEAP_ENTRIES = 1000
+_MAX_SEARCHED_BUCKET_SIZE = 16
 
 
 def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterator[int]:
@@ -41,14 +42,24 @@ def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterato
     These are the instant at which both sides are equal, and the next nanosecond. A term that is not a
     timestamp has none.
     """
-    match = _TIMESTAMP_PATTERN.fullmatch(term.value) if isinstance(term, Literal) else None
-    timestamp_ns = None if match is None else _timestamp_match_to_ns(match)
-    if match is None or timestamp_ns is None:
-        return
-    for offset_ns in offsets_ns:
-        for zone_offset_ns in (0,) if match["zone"] else _EXTREME_ZONE_OFFSETS_NS:
-            yield timestamp_ns + offset_ns + zone_offset_ns
-            yield timestamp_ns + offset_ns + zone_offset_ns + 1
+    for instant_ns in list_instants(term):
+        for offset_ns in offsets_ns:
+            yield instant_ns + offset_ns
+            yield instant_ns + offset_ns + 1
+
+
+def list_instants(term: Term) -> tuple[int, ...]:
+    """Return the instant of a timestamp, or its earliest and latest one if it has no zone. Other terms have none."""
+    if not isinstance(term, Literal):
+        return ()
+    if term.datatype == _XSD_DATE_TIME and (timestamp_ns := parse_exact_timestamp(term)) is not None:
+        return (timestamp_ns,)  # usually from the cache, because the query has just compared it
+    match = _TIMESTAMP_PATTERN.fullmatch(term.value)
+    if match is None or (timestamp_ns := _timestamp_match_to_ns(match)) is None:
+        return ()
+    if match["zone"]:
+        return (timestamp_ns,)
+    return tuple(timestamp_ns + offset_ns for offset_ns in _EXTREME_ZONE_OFFSETS_NS)
 
 
 @lru_cache(maxsize=4096)
@@ -80,7 +91,10 @@ def _timestamp_match_to_ns(match: re.Match[str]) -> int | None:
 
 
 class TimestampDeadlineQueue:
-    """Priority queue of distinct timestamps, ordered by when their comparison with NOW() can next flip."""
+    """Priority queue of distinct timestamps, ordered by when their comparison with NOW() can next flip.
+
+    A caller that already has the `list_instants` of a timestamp can pass them along.
+    """
 
     def __init__(self, offsets_ns: Collection[int]) -> None:
         """Create an empty queue for comparisons of NOW() with a timestamp plus each of `offsets_ns`."""
@@ -90,9 +104,9 @@ class TimestampDeadlineQueue:
         self._cached_earliest_deadline_ns: int | None = None
         self._is_cached_deadline_valid = True
 
-    def add(self, timestamp: Term, now_ns: int) -> None:
+    def add(self, timestamp: Term, now_ns: int, instants: Collection[int] = ()) -> None:
         """Queue a timestamp for the first time after `now_ns` at which its comparison with NOW() can flip, if any."""
-        deadline_ns = self._next_deadline_after(timestamp, now_ns)
+        deadline_ns = self._next_deadline_after(instants or list_instants(timestamp), now_ns)
         if deadline_ns is None:
             return
         second = deadline_ns // NS_PER_SECOND
@@ -105,34 +119,35 @@ class TimestampDeadlineQueue:
         ):
             self._cached_earliest_deadline_ns = deadline_ns
 
-    def remove(self, timestamp: Term, now_ns: int) -> None:
+    def remove(self, timestamp: Term, now_ns: int, instants: Collection[int] = ()) -> None:
         """Remove a timestamp that is no longer in the dataset."""
-        deadline_ns = self._next_deadline_after(timestamp, now_ns)
+        deadline_ns = self._next_deadline_after(instants or list_instants(timestamp), now_ns)
         bucket = None if deadline_ns is None else self._deadlines_by_second.get(deadline_ns // NS_PER_SECOND)
         if deadline_ns is None or bucket is None or bucket.pop(timestamp, None) is None:
             return
-        self._is_cached_deadline_valid = (
-            self._is_cached_deadline_valid and deadline_ns != self._cached_earliest_deadline_ns
-        )
+        # Sensors report in turn, so each removes the earliest deadline. A search each time would be quadratic.
+        earliest_ns = self._cached_earliest_deadline_ns or deadline_ns
+        if len(bucket) <= _MAX_SEARCHED_BUCKET_SIZE and deadline_ns < earliest_ns + NS_PER_SECOND:
+            self._is_cached_deadline_valid = False
         if not bucket:
             del self._deadlines_by_second[deadline_ns // NS_PER_SECOND]
             if len(self._deadline_seconds_heap) > 2 * len(self._deadlines_by_second) + _MAX_STALE_HEAP_ENTRIES:
                 self._deadline_seconds_heap = list(self._deadlines_by_second)
                 heapify(self._deadline_seconds_heap)
 
-    def _next_deadline_after(self, timestamp: Term, now_ns: int) -> int | None:
-        return min(
-            (
-                deadline_ns
-                for deadline_ns in now_comparison_deadlines(timestamp, self._timestamp_to_deadline_offsets_ns)
-                if deadline_ns > now_ns
-            ),
-            default=None,
-        )
+    def _next_deadline_after(self, instants: Collection[int], now_ns: int) -> int | None:
+        """Return the first of `now_comparison_deadlines` after `now_ns`."""
+        first_ns = None
+        for instant_ns in instants:
+            for offset_ns in self._timestamp_to_deadline_offsets_ns:
+                equal_at_ns = instant_ns + offset_ns
+                if equal_at_ns >= now_ns and (first_ns is None or equal_at_ns < first_ns):
+                    first_ns = equal_at_ns
+        return now_ns + 1 if first_ns == now_ns else first_ns
 
     @property
     def earliest_deadline_ns(self) -> int | None:
-        """The earliest deadline in the queue, or None if the queue is empty."""
+        """The earliest deadline, or None if the queue is empty. In a crowded second, it can be a removed one."""
         if not self._is_cached_deadline_valid:
             while self._deadline_seconds_heap and self._deadline_seconds_heap[0] not in self._deadlines_by_second:
                 heappop(self._deadline_seconds_heap)

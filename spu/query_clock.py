@@ -34,6 +34,7 @@ from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadR
 from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
 from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue, now_comparison_deadlines
+from .timestamp_changes import TimestampChangeCache, find_timestamp_quads
 
 _MAX_LISTED_TIMESTAMPS = 100_000
 _MAX_TIMESTAMPS_READ_BY_LOOKUP = 100  # with more, the timestamps are read by a query and not by a lookup
@@ -66,6 +67,7 @@ class QueryClock:
         analyze: Callable[[Query], QueryAnalysis],
         poll_interval_s: float,
         schedule: Callable[[int], None],
+        change_cache: TimestampChangeCache,
     ) -> None:
         """Create a clock.
 
@@ -74,9 +76,11 @@ class QueryClock:
             analyze: The function that analyzes a query.
             poll_interval_s: The interval between evaluations if changes cannot be predicted.
             schedule: A function that is called with each new deadline that is earlier than the scheduled one.
+            change_cache: The cache that the clocks of all groups share.
         """
         self.now_ns = 0
         self.time_dependence = timing
+        self._change_cache = change_cache
         self._analyze_query = analyze
         self._reevaluation_interval_ns = int(poll_interval_s * NS_PER_SECOND)
         self._schedule_deadline = schedule
@@ -96,14 +100,12 @@ class QueryClock:
             return None
         if self._held_time is not None:
             return self._hold_ends_at_ns
-        return min(
-            (
-                deadline
-                for deadline in (self._deadline_queue.earliest_deadline_ns, self._full_evaluation_at_ns)
-                if deadline is not None
-            ),
-            default=None,
-        )
+        queued_ns = self._deadline_queue.earliest_deadline_ns
+        if queued_ns is None:
+            return self._full_evaluation_at_ns
+        if self._full_evaluation_at_ns is None:
+            return queued_ns
+        return min(queued_ns, self._full_evaluation_at_ns)
 
     def advance_unless_deadline_passed(self, now_ns: int) -> None:
         """Advance the query's NOW() to `now_ns`, unless the clock is paused or held, or would skip a change."""
@@ -116,7 +118,7 @@ class QueryClock:
     def set_time(self, now_ns: int) -> None:
         """Set the clock to `now_ns` unconditionally."""
         self.now_ns = now_ns
-        if self._full_evaluation_at_ns is None:
+        if self._full_evaluation_at_ns is None and not self.time_dependence.depends_only_on_timestamps:
             self._full_evaluation_at_ns = self._next_full_evaluation_ns()
 
     @property
@@ -240,20 +242,15 @@ class QueryClock:
 
     def update_deadlines_after_write(self, delta: QuadDelta, dataset: DatasetView) -> None:
         """Start tracking the timestamps that a write inserted for comparison with NOW(), and drop those now gone."""
-        times = delta.narrow(self._is_timestamp_predicate)
-        for quad in times.inserted:
-            if self._is_timestamp_quad(quad):
-                self._deadline_queue.add(quad.object, self.now_ns)
-                if self._held_time is not None:
-                    self._limit_hold(quad.object, self._held_time.began_at_ns)
+        changes = self._change_cache.find_changes(self.time_dependence.timestamp_sources, delta, dataset)
+        for timestamp, instants in changes.added:
+            self._deadline_queue.add(timestamp, self.now_ns, instants)
+            if self._held_time is not None:
+                self._limit_hold(timestamp, self._held_time.began_at_ns)
         for timestamp in self._find_newly_linked_timestamps(delta, dataset):
             self._deadline_queue.add(timestamp, self.now_ns)
-        for quad in times.deleted:
-            if (
-                self._is_timestamp_quad(quad)
-                and next(self._find_quads_with_timestamp(quad.object, dataset), None) is None
-            ):
-                self._deadline_queue.remove(quad.object, self.now_ns)
+        for timestamp, instants in changes.removed:
+            self._deadline_queue.remove(timestamp, self.now_ns, instants)
         self.schedule_next_deadline()
 
     def _limit_hold(self, timestamp: Term, began_at_ns: int) -> None:
@@ -277,18 +274,8 @@ class QueryClock:
                         quads = dataset.match_quads(subject, source.predicate, None, None)  # type: ignore[arg-type]  # the predicate comes from a valid pattern
                         yield from (quad.object for quad in quads)
 
-    def _is_timestamp_predicate(self, predicate: NamedNode) -> bool:
-        return any(source.predicate in {None, predicate} for source in self.time_dependence.timestamp_sources)
-
-    def _is_timestamp_quad(self, quad: Quad) -> bool:
-        return any(
-            source.predicate in {None, quad.predicate} and source.subject in {None, quad.subject}
-            for source in self.time_dependence.timestamp_sources
-        )
-
     def _find_quads_with_timestamp(self, timestamp: Term | None, dataset: DatasetView) -> Iterator[Quad]:
-        for source in self.time_dependence.timestamp_sources:
-            yield from dataset.match_quads(source.subject, source.predicate, timestamp, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
+        return find_timestamp_quads(self.time_dependence.timestamp_sources, timestamp, dataset)
 
     def pop_due_timestamps(self, now_ns: int, dataset: DatasetView) -> Collection[Term] | None:
         """Return the stored timestamps whose comparison with NOW() may have flipped by `now_ns`.

@@ -166,8 +166,10 @@ class Trigger:
             return None if self.is_subscribed else self.subscribe_retry.retry_at_ns
         if self._pending:
             return 0
+        if not (self._failed or self._unconfirmed):
+            return None
         queues = ((self._failed, self._run_retry.retry_at_ns), (self._unconfirmed, self._recheck_at_ns))
-        return min((due_at_ns for rows, due_at_ns in queues if rows), default=None)
+        return min((due_at_ns for rows, due_at_ns in queues if rows))
 
     def list_newest_rows(self, cause: Cause) -> list[Row]:
         """Return some of the newest pending solutions, which have this cause. They are the candidates for a batch."""

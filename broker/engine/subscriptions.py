@@ -53,6 +53,7 @@ from triplewire.spu.lookups.neighbors import NeighborCache
 from triplewire.spu.pattern_index import WildcardQuadPattern
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.query_index import AffectedQueryIndex
+from triplewire.spu.timestamp_changes import TimestampChangeCache
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import Spu, StateUnavailable
 
@@ -95,6 +96,7 @@ class SubscriptionRegistry:
         self.write_budget = write_budget or WriteBudget()
         dataflow_limits = DataflowLimits.from_config(limits, has_background=write_budget is not None)
         self.network = Network(dataflow_limits, self.write_budget)
+        self._timestamp_changes = TimestampChangeCache()
         self._plan_cache = PlanCache()
         self._neighbor_cache = NeighborCache()
         self.result_cache = InitialResultCache()
@@ -140,6 +142,7 @@ class SubscriptionRegistry:
 
     def end_write(self) -> None:
         """Forget the delta once the groups have processed it. Call this even if `begin_write` has failed."""
+        self._timestamp_changes.clear()
         self.network.end_write()
         self.write_budget.end_write()
 
@@ -258,7 +261,11 @@ class SubscriptionRegistry:
             # A reference cycle would keep an ended group and its timestamps until the next full garbage collection.
             schedule = partial(self._schedule_group_deadline, weakref.ref(group))
             group.query_clock = QueryClock(
-                timing, self._analyze_query, self.query_deadline_schedule.reevaluation_interval_s, schedule
+                timing,
+                self._analyze_query,
+                self.query_deadline_schedule.reevaluation_interval_s,
+                schedule,
+                self._timestamp_changes,
             )
             self.clock_hold.prepare_group(group, query)
             # A sub-SELECT's operator also has rows that are not linked to the query's constants.

@@ -297,6 +297,7 @@ def get_arithmetic(symbol: str) -> Callable[[Run, Term | None, Term | None], Ter
     return calculate
 
 
+@lru_cache(maxsize=256)  # an alarm rule computes the same `?limit - 2` for each reading
 def _calculate_exactly(symbol: str, left: _Value, right: _Value) -> Literal | None:
     """Return the result for integers and decimals, or None unless it is small and needs no rounding."""
     if max(abs(left.key), abs(right.key)) > _MAX_SAFE_SCALED_OPERAND or (symbol == "/" and not right.key):

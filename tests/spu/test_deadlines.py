@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import itertools
+import random
 from random import Random
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Store
 
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import (
     NS_PER_SECOND,
     TimestampDeadlineQueue,
@@ -133,3 +135,24 @@ def test_constantly_replaced_timestamp_does_not_grow_the_queue():
         deadlines.add(timestamp(format_now_literal(START + second * NS_PER_SECOND)[1:31]), START)
     assert len(deadlines._deadlines_by_second) == 1
     assert len(deadlines._deadline_seconds_heap) < 2000
+
+
+def test_remaining_timestamps_of_a_crowded_second_are_due_on_time():
+    rng = random.Random(1)
+    queue = TimestampDeadlineQueue([NS_PER_SECOND])
+    deadlines = {}
+    for ms in rng.sample(range(9000), 600):
+        timestamp = Literal(f"1970-01-01T00:00:0{ms / 1000:.3f}Z", datatype=NamedNode(f"{XSD}dateTime"))
+        deadlines[timestamp] = NS_PER_SECOND + ms * 10**6
+        queue.add(timestamp, 0)
+    now_ns = 0
+    while deadlines:
+        first = min(deadlines, key=deadlines.get)
+        assert now_ns < queue.earliest_deadline_ns <= deadlines[first]
+        if rng.random() < 0.9:
+            queue.remove(first, now_ns)
+        else:
+            now_ns = deadlines[first]
+            assert queue.pop_due(now_ns) == [first]
+        del deadlines[first]
+    assert queue.earliest_deadline_ns is None

@@ -22,6 +22,7 @@ from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.deadlines import now_comparison_deadlines
 from triplewire.spu.explanation import explain_query
 from triplewire.spu.query_clock import QueryClock, build_next_due_timestamp_queries
+from triplewire.spu.timestamp_changes import TimestampChangeCache
 
 
 class QueryExplainer:
@@ -83,7 +84,9 @@ class QueryExplainer:
         if timing is None:
             return None
         now = time.time_ns()
-        clock_dependence = QueryClock(timing, analyze, self._config.scheduler.reevaluation_interval_s, lambda _: None)
+        clock_dependence = QueryClock(
+            timing, analyze, self._config.scheduler.reevaluation_interval_s, lambda _: None, TimestampChangeCache()
+        )
         clock_dependence.set_time(now)
         candidates = [] if clock_dependence.next_deadline_ns is None else [clock_dependence.next_deadline_ns]
         for offset, sparql in build_next_due_timestamp_queries(timing, now):
