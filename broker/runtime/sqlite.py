@@ -1,11 +1,17 @@
-"""Open an SQLite file for the exclusive use of one object, and translate its errors."""
+"""Open an SQLite file for the exclusive use of one object, insert many rows, and translate its errors."""
 
 from __future__ import annotations
 
 import sqlite3
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import chain
+from typing import Any
+
+from .guarded_database import GuardedDatabase
+
+_ROWS_PER_STATEMENT = 128  # `executemany` would hand the GIL to another thread for each row
 
 
 def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
@@ -37,3 +43,19 @@ def translate_sqlite_errors(error_class: Callable[[str], Exception], file_descri
 def is_database_damage(error: BaseException | None) -> bool:
     """Return whether `error` is SQLite's report of a corrupt file, rather than of a lock or a failing disk."""
     return type(error) is sqlite3.DatabaseError
+
+
+def insert_rows(
+    database: GuardedDatabase | sqlite3.Connection, statement_start: str, rows: Sequence[tuple[Any, ...]]
+) -> int:
+    """Insert rows in their order with a statement such as `INSERT INTO table`, and return how many were stored."""
+    count = start = 0
+    size = _ROWS_PER_STATEMENT
+    while start < len(rows):
+        while size > len(rows) - start:  # only powers of two, so that the statements stay in the cache
+            size //= 2
+        placeholders = f"({','.join('?' * len(rows[0]))})"
+        values = [*chain.from_iterable(rows[start : start + size])]
+        count += database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)}", values).rowcount
+        start += size
+    return count

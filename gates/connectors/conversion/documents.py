@@ -68,7 +68,7 @@ def _check_value_count(body: bytes, config: InputConfig) -> None:
 
 def _parse_json(body: bytes) -> tuple[Any, str]:
     try:
-        document = json.loads(body, parse_float=parse_decimal)
+        document = _JSON_DECODER.decode(body.decode(json.detect_encoding(body), "surrogatepass"))
     except (ValueError, RecursionError) as error:
         return None, f" (the message is not JSON: {error})"
     return document, "" if isinstance(document, dict | list) else " (the message is JSON, but not an object)"
@@ -83,3 +83,6 @@ def parse_decimal(text: str) -> Decimal:
     if number is None or abs(number.adjusted()) > _MAX_DECIMAL_EXPONENT:
         raise ValueError(f"the number {text:.50} is out of range")
     return number
+
+
+_JSON_DECODER = json.JSONDecoder(parse_float=parse_decimal)  # `json.loads` would build one for each message

@@ -1,4 +1,4 @@
-"""Fast path for the most common values of a prepared template: absolute IRIs, and short integers and decimals.
+"""Fast path for the most common values of a prepared template: absolute IRIs, short numbers, and times of arrival.
 
 The general path writes a value as SPARQL (`jsap/terms.py`), and parses that text again. These values are already in
 their final form, so both the text and the term follow directly.
@@ -7,6 +7,7 @@ their final form, so both the text and the term follow directly.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
 from typing import TypeAlias
@@ -19,6 +20,9 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.terms import ForcedBinding, expand_iri
 
 _TextAndTerm: TypeAlias = tuple[str, NamedNode | Literal]
+
+_DATE_TIME = NamedNode(XSD + "dateTime")
+_DECIMAL = NamedNode(XSD + "decimal")
 
 
 def choose_plain_converter(
@@ -33,9 +37,23 @@ def choose_plain_converter(
             return partial(_convert_number, {int}, NamedNode(datatype), f'"^^<{datatype}>')
         if datatype == XSD + "decimal":
             return partial(_convert_number, {int, Decimal}, NamedNode(datatype), f'"^^<{datatype}>')
+        if datatype == _DATE_TIME.value:
+            return _convert_time
     if binding.type == "literal" and not binding.datatype and not binding.language:
-        return partial(_convert_number, {Decimal}, NamedNode(XSD + "decimal"), f'"^^<{XSD}decimal>')
+        return _convert_untyped
     return lambda _: None
+
+
+def _convert_untyped(value: object) -> _TextAndTerm | None:
+    return _convert_time(value) or _convert_number({Decimal}, _DECIMAL, f'"^^<{XSD}decimal>', value)
+
+
+def _convert_time(value: object) -> _TextAndTerm | None:
+    if type(value) is not datetime or value.tzinfo is not UTC:
+        return None
+    text = value.isoformat().removesuffix("+00:00")
+    canonical_text = text.rstrip("0") if value.microsecond else text
+    return f'"{text}Z"^^<{XSD}dateTime>', Literal(f"{canonical_text}Z", datatype=_DATE_TIME)
 
 
 def _convert_iri(namespaces: Mapping[str, str], value: object) -> _TextAndTerm | None:

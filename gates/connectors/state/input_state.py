@@ -6,9 +6,11 @@ import asyncio
 import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
+from triplewire.broker.runtime.sqlite import insert_rows
 from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.fingerprints import FEED_ID_PREFIX
 from triplewire.gates.connectors.message import InputMessage
@@ -99,7 +101,7 @@ class InputConnectorStateFile(ConnectorStateFile):
             StoreError: If the file cannot be written.
         """
         with self._transaction("NORMAL"):  # a power loss may lose the last updates too
-            keys = [self._assign_idempotency_key(message) for message in messages]
+            keys = self._assign_keys(messages)
             self._database.execute(
                 "DELETE FROM taken WHERE place <= (SELECT MAX(place) FROM taken) - ?",
                 (self._max_retained_idempotency_keys,),
@@ -176,18 +178,24 @@ class InputConnectorStateFile(ConnectorStateFile):
             self._database.execute("DELETE FROM subscriptions")
             self._database.execute("INSERT INTO subscriptions VALUES (?, 1)", (topic,))
 
-    def _assign_idempotency_key(self, message: InputMessage) -> IdempotencyKey:
-        if not message.delivery_id:
-            return IdempotencyKey("")
-        if not message.is_first_delivery:
-            row = self._database.execute("SELECT key FROM taken WHERE mark = ?", (message.delivery_id,)).fetchone()
-            if row is not None:
-                return IdempotencyKey(row[0], is_from_earlier_delivery=True)
-        if message.idempotency_key:
-            row = message.delivery_id, message.idempotency_key
-            self._database.execute("INSERT OR REPLACE INTO taken (mark, key) VALUES (?, ?)", row)
-            return IdempotencyKey(message.idempotency_key)
-        cursor = self._database.execute("INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,))
-        key = f"{self._idempotency_key_prefix}:{cursor.lastrowid}"
-        self._database.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))
-        return IdempotencyKey(key)
+    def _assign_keys(self, messages: Sequence[InputMessage]) -> list[IdempotencyKey]:
+        (place,) = self._database.execute("SELECT TOTAL(seq) FROM sqlite_sequence WHERE name = 'taken'").fetchone()
+        places = count(int(place) + 1)
+        keys = []
+        rows: dict[str, tuple[int, str, str]] = {}  # the new ones, by their delivery ID
+        for message in messages:
+            mark = message.delivery_id
+            if not mark:
+                keys.append(IdempotencyKey(""))
+            elif not message.is_first_delivery and (row := rows.get(mark) or self._find_delivery(mark)):
+                keys.append(IdempotencyKey(row[2], is_from_earlier_delivery=True))
+            else:
+                place = next(places)
+                key = message.idempotency_key or f"{self._idempotency_key_prefix}:{place}"
+                rows[mark] = place, mark, key
+                keys.append(IdempotencyKey(key))
+        insert_rows(self._database, "INSERT OR REPLACE INTO taken", list(rows.values()))
+        return keys
+
+    def _find_delivery(self, mark: str) -> tuple[int, str, str] | None:
+        return next(self._database.execute("SELECT place, mark, key FROM taken WHERE mark = ?", (mark,)), None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from random import Random
 
@@ -19,7 +20,9 @@ IRI_PARTS = ["urn:", "http://", "e:", "a", "b", "/", "..", ".", "#", "%41", "%",
 def draw_value(rng):
     number = rng.randint(-(10 ** rng.randint(0, 22)), 10 ** rng.randint(0, 22))
     text = rng.choice(IRI_PARTS[:4]) + "".join(rng.choices(IRI_PARTS, k=rng.randint(0, 3)))
-    return rng.choice([number, Decimal(number).scaleb(rng.randint(-5, 2)), str(number), bool(number), text, None])
+    zone = rng.choice([UTC, UTC, None, timezone(timedelta(hours=1))])
+    time = datetime(rng.randint(1, 9999), 1, 1, 0, 0, rng.choice([0, 10]), rng.choice([0, 1, 250_000]), zone)
+    return rng.choice([time, number, Decimal(number).scaleb(rng.randint(-5, 2)), str(number), bool(number), text, None])
 
 
 @pytest.mark.parametrize(
@@ -28,9 +31,10 @@ def draw_value(rng):
         ForcedBinding("uri"),
         ForcedBinding(datatype="xsd:integer"),
         ForcedBinding(datatype="xsd:decimal"),
+        ForcedBinding(datatype="xsd:dateTime"),
         ForcedBinding(),
     ],
-    ids=["iri", "integer", "decimal", "untyped"],
+    ids=["iri", "integer", "decimal", "time", "untyped"],
 )
 def test_plain_value_equals_that_of_the_general_path(binding):
     rng = Random(1)
