@@ -133,6 +133,11 @@ class MqttClient(aiomqtt.Client):
         finally:
             await self._close_socket()
 
+    @property
+    def unacknowledged_count(self) -> int:
+        """The number of messages that have arrived on this connection, and still need an acknowledgment."""
+        return len(self._unacknowledged_packet_ids)
+
     def acknowledge(self, packet_id: int, qos: int) -> None:
         """Acknowledge a received message."""
         self._client.ack(packet_id, qos)

@@ -28,6 +28,7 @@ from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
+from .batch_filling import BatchFiller
 from .client import MqttClient, MqttConnectionFactory
 from .server_queue import ServerQueueDetector
 from .settings import MqttSettings
@@ -35,7 +36,8 @@ from .settings import MqttSettings
 # isort: split
 # These come after `.client`, whose ImportError says what to install.
 import aiomqtt
-from paho.mqtt.client import MQTTMessage, topic_matches_sub
+from paho.mqtt.client import MQTTMessage
+from paho.mqtt.matcher import MQTTMatcher
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
 logger = logging.getLogger("triplewire.clients.mqtt")
@@ -107,7 +109,10 @@ class ReconnectingMqttSubscriber:
         self._has_session = has_session
         self._processed_count = 0
         self._count_to_catch_up: int | None = None
-        self._topic_filters = [strip_shared_subscription_prefix(topic) for topic in settings.topics]
+        self._topic_filters = MQTTMatcher()  # type: ignore[no-untyped-call]
+        for topic in settings.topics:
+            self._topic_filters[strip_shared_subscription_prefix(topic)] = True
+        self.batch_filler = BatchFiller(self._count_waiting)
         self._old_topics_to_unsubscribe = list(stale_topics)
         self._has_logged_unexpected_topic = False
         self._reconnect_backoff = create_reconnect_backoff(client_settings)
@@ -187,6 +192,7 @@ class ReconnectingMqttSubscriber:
 
     async def _connect_and_wait_until_closed(self) -> None:
         self._connection_attempt_number += 1
+        self.batch_filler = BatchFiller(self._count_waiting)  # the server's window may have changed
         client = None
         try:
             client = await self._connection_factory.connect()
@@ -268,7 +274,7 @@ class ReconnectingMqttSubscriber:
             topic = message.topic
         except UnicodeDecodeError:
             topic = "\ufffd"
-        if not any(topic_matches_sub(topic_filter, topic) for topic_filter in self._topic_filters):
+        if not any(self._topic_filters.iter_match(topic)):  # type: ignore[no-untyped-call]
             if not self._has_logged_unexpected_topic:
                 self._has_logged_unexpected_topic = True
                 logger.warning("dropping messages of topics that the settings do not name, such as %.200r", topic)
@@ -297,6 +303,10 @@ class ReconnectingMqttSubscriber:
             self.unprocessed_qos0_count += 1
         self.unprocessed_count += 1
         self.received_message_queue.put_nowait(received)
+        self.batch_filler.record_message()
+
+    def _count_waiting(self) -> tuple[int, int]:
+        return self.received_message_queue.qsize(), 0 if self._client is None else self._client.unacknowledged_count
 
     def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:
         """Return whether a message repeats one already received.

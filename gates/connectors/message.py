@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,3 +116,11 @@ class MessageSource(Protocol):
 
     async def close(self) -> None:
         """Close the connection."""
+
+
+@runtime_checkable
+class BatchingSource(Protocol):
+    """The further interface of a `MessageSource` to which the setting `batch` applies."""
+
+    async def let_batch_fill(self, size: int, timeout_s: float) -> None:
+        """Wait for `size` messages, but at most for `timeout_s`, and not while the server may be holding any back."""

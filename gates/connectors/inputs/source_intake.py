@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Sequence
 
 from triplewire.broker.errors import StoreError
-from triplewire.gates.connectors.message import InputMessage, MessageSource, SourceUnavailable
+from triplewire.gates.connectors.message import BatchingSource, InputMessage, MessageSource, SourceUnavailable
 
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryApplier, DeliveryState
 from .input import IntakeState
 from .ledger import InputLedger
 from .settings import SettingsSwitch
+
+_MAX_BATCH_DELAY_S = 0.1
 
 
 class SourceIntake:
@@ -27,6 +30,7 @@ class SourceIntake:
         attempts: Attempts,
     ) -> None:
         self._source = source
+        self._batching_source = source if isinstance(source, BatchingSource) else None
         self._applier = applier
         self._settings = settings
         self._ledger = ledger
@@ -60,7 +64,9 @@ class SourceIntake:
                 self._deliveries = deque(map(Delivery, messages))
                 self._next_message_waiting_since = None
                 if messages:
+                    next_batch_at = time.monotonic() + _MAX_BATCH_DELAY_S
                     await self._process(messages)
+                    await self._let_batch_fill(next_batch_at - time.monotonic())
                 await self._ledger.keep_up_losses()
             except (SourceUnavailable, StoreError) as error:
                 await self._attempts.back_off(error)
@@ -70,6 +76,12 @@ class SourceIntake:
     async def close(self) -> None:
         """Disconnect from the server."""
         await self._source.close()
+
+    async def _let_batch_fill(self, timeout_s: float) -> None:
+        """Let messages gather after a batch, so that `batch` also pays at a steady rate."""
+        size = self._settings.current.config.batch
+        if size > 1 and timeout_s > 0 and self._batching_source is not None:
+            await self._batching_source.let_batch_fill(size, timeout_s)
 
     async def _process(self, messages: Sequence[InputMessage]) -> None:
         acknowledged_count = 0

@@ -117,6 +117,11 @@ class KafkaSource:
             await self.acknowledge([])
         return messages
 
+    async def let_batch_fill(self, size: int, timeout_s: float) -> None:
+        """Implement `BatchingSource`."""
+        if not self.backlog.message_count:
+            await asyncio.sleep(timeout_s)
+
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Store the positions after `messages`. Raise `StoreError` if the input's file cannot be written."""
         self._unacknowledged_count -= len(messages)

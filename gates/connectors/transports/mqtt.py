@@ -231,6 +231,8 @@ class MqttSource:
         self._recorded_drop_count = 0
         self._recorded_lost_session_count = 0
         self._has_warned_of_qos0 = False
+        # Messages with QoS 0 are dropped if `in_flight` of them wait.
+        self._max_batch_size = min(_MAX_MESSAGES_PER_RECEIVE, config.in_flight // 2)
         stale_topics, self._is_subscription_confirmed = state_file.record_pending_mqtt_subscription(address.topic)
         self._mqtt_connection = ReconnectingMqttSubscriber(
             settings,
@@ -269,6 +271,10 @@ class MqttSource:
             received.append(queue.get_nowait())
         self._warn_of_qos0(received)
         return [_convert_mqtt_message(message) for message in received]
+
+    async def let_batch_fill(self, size: int, timeout_s: float) -> None:
+        """Implement `BatchingSource`."""
+        await self._mqtt_connection.batch_filler.wait(min(size, self._max_batch_size), timeout_s)
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Acknowledge processed messages to the MQTT server."""
