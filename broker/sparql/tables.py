@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from . import placeholders
+from . import placeholders, tree
 
 TABLE_IRI_PREFIX = f"{placeholders.IRI_NAMESPACE}table:"
 _BLANK_NODE_DATATYPE = f"<{placeholders.IRI_NAMESPACE}blank>"
@@ -21,6 +21,11 @@ def format_placeholder(index: int, variables: Iterable[str]) -> str:
     """Write the pattern that stands for the table with this index."""
     header = " ".join(f"?{name}" for name in variables)
     return f"SERVICE <{TABLE_IRI_PREFIX}{index}> {{ VALUES ( {header} ) {{ }} }}"
+
+
+def is_placeholder(service: tree.Service) -> bool:
+    """Return whether a SERVICE clause has the form of a placeholder. The shape of a query hides the clause's IRI."""
+    return [type(element) for element in service.group_pattern.elements] == [tree.Values]
 
 
 def format_rows(tsv: str, columns: Iterable[str]) -> list[str]:
@@ -45,7 +50,8 @@ def fill_in_tables(text: str, tables: Sequence[str]) -> str:
 
 def _format_table(variables: list[str], rows: str) -> str:
     if _BLANK_NODE_DATATYPE not in rows:
-        return f"VALUES ( {' '.join(variables)} ) {{ {rows} }}"
+        # Oxigraph would scan a bare VALUES block once for each row that it is joined with, but it hashes a sub-SELECT.
+        return f"{{ SELECT * {{ VALUES ( {' '.join(variables)} ) {{ {rows} }} }} }}"
     cells = [f"{max(variables, key=len)}_{index}" for index in range(len(variables))]  # longer, so no name clashes
     columns = []
     for variable, cell in zip(variables, cells, strict=True):

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql
+from triplewire.broker.sparql.tables import is_placeholder
 from triplewire.broker.sparql.tree import GroupGraphPattern, Select
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
@@ -29,6 +30,8 @@ _MAX_TRIED_JOINS_FOR_LOOKAHEAD = 2500  # a large query needs the rest of `_MAX_T
 # A plan is shared by all queries that differ only in their constants, so the number after LIMIT is unknown.
 _ASSUMED_LIMIT = 100
 _ASSUMED_SERVICE_ROWS = 100
+# A history's table repeats each key and each time. So two tables are joined after the patterns that link their keys.
+_ASSUMED_TABLE_DOMAIN = 2
 _MAX_DOMAIN = 1e100
 
 
@@ -271,8 +274,9 @@ class JoinPlanner:
         match operand.node:
             case tree.Values() as block:
                 return OperandPlan(_estimate_values(block))
-            case tree.Service():
-                bindings = dict.fromkeys(operand.variables, Binding(_ASSUMED_SERVICE_ROWS))
+            case tree.Service() as service:
+                domain = _ASSUMED_TABLE_DOMAIN if is_placeholder(service) else _ASSUMED_SERVICE_ROWS
+                bindings = dict.fromkeys(operand.variables, Binding(domain))
                 return OperandPlan(Estimate(_ASSUMED_SERVICE_ROWS, _ASSUMED_SERVICE_ROWS, bindings))
         # What remains is a UNION, a GRAPH or a nested group. The last two count as a UNION with one branch.
         outer = _OuterScope(given, is_in_exists=not plan.can_hash, conditions=plan.conditions - plan.applied_conditions)

@@ -16,6 +16,7 @@ from support.examples import slow_after
 from support.join_plans import create_supply, measure, translate, translate_without_plan
 
 from triplewire.broker.sparql.joins.figures import Figures
+from triplewire.broker.sparql.tables import fill_in_tables, format_placeholder
 
 PREFIX = "PREFIX : <urn:> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 DEVICES, ROOMS, FLOORS = 200, 50, 10
@@ -61,9 +62,9 @@ class Site:
         output = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
         return sum_rows(json.loads(explanation.read_text())["plan"]), sorted(output.splitlines())
 
-    def count_planned_work(self, where):
+    def count_planned_work(self, where, tables=()):
         query = f"{PREFIX} SELECT (COUNT(*) AS ?n) {{ {where} }}"
-        return self.count_work(translate(query, measure(self._supply)))[0]
+        return self.count_work(fill_in_tables(translate(query, measure(self._supply)), tables))[0]
 
     def compare(self, where, *, has_figures=True):
         """Return the work of the planned query and of the unplanned one."""
@@ -234,3 +235,18 @@ def test_cross_product_too_large_to_estimate_still_gets_a_plan():
     query = f"SELECT * {{ {patterns} BIND(STR(?a0) AS ?x) OPTIONAL {{ ?x <urn:p> ?y }} }} LIMIT 1"
     translated = translate(query, lambda request: (Figures(1e15),) * len(request.patterns))
     assert translated != translate_without_plan(query)
+
+
+def test_tables_of_histories_are_joined_through_the_patterns_that_link_their_keys(site):
+    days = 5
+    rows = " ".join(f"(<urn:device{device}> {day})" for device in range(DEVICES) for day in range(days))
+    where = f"?a :in ?room . ?b :in ?room {format_placeholder(0, 'at')} {format_placeholder(1, 'bt')}"
+    assert site.count_planned_work(where, [rows, rows]) < days * DEVICES**2 / 4
+
+
+@pytest.mark.slow
+def test_tables_of_histories_are_read_once_in_a_query_without_patterns():
+    rows = " ".join(f"({hour} 1)" for hour in range(100_000))  # comparing all pairs would take minutes
+    query = f"SELECT (COUNT(*) AS ?n) {{ {format_placeholder(0, 'tv')} {format_placeholder(1, 'tw')} }}"
+    (solution,) = Store().query(fill_in_tables(translate(query), [rows, rows]))
+    assert solution["n"].value == "100000"
