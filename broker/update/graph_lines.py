@@ -6,15 +6,22 @@ A line is one triple of N-Triples without its dot (`broker/journal/line_sets.py`
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
-from itertools import filterfalse
+from collections.abc import Callable, Collection, Iterable
+from itertools import filterfalse, islice
 
 import pyoxigraph
 from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
 
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, LINE_END, DumpedLines, parse_lines, split_ntriples
+from triplewire.broker.journal.line_sets import (
+    BYTES_PER_BLOCK,
+    LINE_END,
+    DumpedLines,
+    format_line,
+    parse_lines,
+    split_ntriples,
+)
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 
@@ -23,8 +30,16 @@ from triplewire.broker.model import GraphName
 _PLAIN_LINE_PATTERN = (
     rb'(?:<[^>]*+>|_:[^ ]++) <[^>]*+> (?:<[^>]*+>|_:[^ ]++|"[^">]*+"(?>\^\^<[^>]*+>|@[-a-zA-Z0-9]++)?+)'
 )
-_PLAIN_LINE_REGEX = re.compile(_PLAIN_LINE_PATTERN)
 _PLAIN_BLOCK_REGEX = re.compile(rb"(?>%b \.\n)*+" % _PLAIN_LINE_PATTERN)
+# A slower test for the lines of other blocks, which allows escapes and `>` in a literal. Damaged IRIs can imitate only
+# a typed literal, whose text would then include the end of the real predicate and the start of the real object.
+_IRI_PATTERN = rb"<[^>\\]*+>"
+_RESOURCE_PATTERN = rb"%b|_:[^ \\]++" % _IRI_PATTERN
+_STRING_PATTERN = rb'"(?>[^"\\]++|\\.)*+"(?>@[-a-zA-Z0-9]++)?+'
+_TYPED_LITERAL_PATTERN = rb'"(?>[^">\\]++|\\[^>]|>(?! [<"_]))*+"\^\^%b' % _IRI_PATTERN
+_OBJECT_PATTERN = b"|".join([_RESOURCE_PATTERN, _STRING_PATTERN, _TYPED_LITERAL_PATTERN])
+_INTACT_LINE_REGEX = re.compile(rb"(?:%b) %b (?:%b)" % (_RESOURCE_PATTERN, _IRI_PATTERN, _OBJECT_PATTERN))
+_MAX_TRIPLES_IN_SMALL_GRAPH = 20  # reading these as quads is cheaper than starting a dump or a query
 
 
 def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
@@ -49,6 +64,18 @@ def read_asserted_lines(
         take_lines([line for line in lines if line not in inferred_lines] if inferred_lines else lines)
 
     _read_blocks(store, graph, take_block, pause)
+
+
+def is_unchanged_small_graph(store: pyoxigraph.Store, graph: GraphName, lines: Collection[bytes]) -> bool:
+    """Return True if a graph is small, and certainly consists of exactly these lines, none of which is inferred."""
+    if len(lines) > _MAX_TRIPLES_IN_SMALL_GRAPH:
+        return False
+    quads = list(islice(store.quads_for_pattern(None, None, None, graph), len(lines) + 1))
+    return (
+        set(map(format_line, quads)) == set(lines)
+        and all(map(_INTACT_LINE_REGEX.fullmatch, lines))
+        and not read_inferred_lines(store, graph, lambda: None)
+    )
 
 
 def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
@@ -82,7 +109,7 @@ def _read_blocks(
     def check_block(block: bytes) -> None:
         nonlocal line_count
         if b"\\" in block or not _PLAIN_BLOCK_REGEX.fullmatch(block):
-            _check_lines_are_stored(store, graph, filterfalse(_is_plain_line, split_ntriples(block)))
+            _check_lines_are_stored(store, graph, filterfalse(_INTACT_LINE_REGEX.fullmatch, split_ntriples(block)))
         line_count += block.count(b"\n")
         take_block(block)
         pause()
@@ -90,13 +117,9 @@ def _read_blocks(
     file = _BlockWriter(check_block)
     store.dump(file, RdfFormat.N_TRIPLES, from_graph=graph)  # type: ignore[arg-type]  # write() and flush() are enough
     file.finish()
-    if line_count != _count_triples(store, graph):
+    if not _has_triple_count(store, graph, line_count):
         raise MalformedRequest(DAMAGED_IRI_MESSAGE)
     return line_count
-
-
-def _is_plain_line(line: bytes) -> bool:
-    return b"\\" not in line and _PLAIN_LINE_REGEX.fullmatch(line) is not None
 
 
 def _check_lines_are_stored(store: pyoxigraph.Store, graph: GraphName, lines: Iterable[bytes]) -> None:
@@ -111,10 +134,12 @@ def _check_lines_are_stored(store: pyoxigraph.Store, graph: GraphName, lines: It
         raise MalformedRequest(DAMAGED_IRI_MESSAGE) from error
 
 
-def _count_triples(store: pyoxigraph.Store, graph: GraphName) -> int:
+def _has_triple_count(store: pyoxigraph.Store, graph: GraphName, count: int) -> bool:
+    if count <= _MAX_TRIPLES_IN_SMALL_GRAPH:
+        return count == len(list(store.quads_for_pattern(None, None, None, graph)))
     solutions = store.query("SELECT (COUNT(*) AS ?n) { ?s ?p ?o }", default_graph=graph)
     assert isinstance(solutions, QuerySolutions)
-    return sum(int(solution[0].value) for solution in solutions)
+    return count == sum(int(solution[0].value) for solution in solutions)
 
 
 class _BlockWriter:

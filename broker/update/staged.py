@@ -21,7 +21,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
 from .effects import Effect
-from .graph_lines import dump_graph, read_asserted_lines, read_inferred_lines
+from .graph_lines import dump_graph, is_unchanged_small_graph, read_asserted_lines, read_inferred_lines
 from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
@@ -90,6 +90,10 @@ class PendingQuadChanges:
         self._prepare_insertion({graph})
         inserted.remove_graph(graph)
         deleted.remove_graph(graph)
+        if is_unchanged_small_graph(self._store, graph, lines):
+            _check_permissions([graph], self._rights.may_write, "delete from")
+            self._yield_gil()
+            return
         inserted.add_lines(graph, lines)
 
         def compare(stored_lines: list[bytes]) -> None:
