@@ -55,6 +55,7 @@ from .operations import (
     Operation,
 )
 from .staged import PendingQuadChanges
+from .template_parts import fill_template, serialize_insert_template
 from .templates import GraphRef, reject_quads_with_placeholders
 from .transfers import serialize_transfer, serialize_with_markers
 
@@ -228,15 +229,10 @@ class UpdateDeltaBuilder:
         if delete is not None and insert is not None:
             solutions = list(solutions)
         if delete is not None:
-            self._pending_changes.delete(
-                quad for solution in solutions for quad in delete.instantiate_quads(solution, default_graph)
-            )
+            self._pending_changes.delete(fill_template(delete, solutions, default_graph))
         if insert is not None:
-            self._pending_changes.insert(
-                reject_quads_with_placeholders(
-                    quad for solution in solutions for quad in insert.instantiate_quads(solution, default_graph)
-                )
-            )
+            quads = fill_template(insert, solutions, default_graph)
+            self._pending_changes.insert(reject_quads_with_placeholders(quads))
 
     def _find_where_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
         if self._dry_run_solutions is not None:
@@ -362,13 +358,17 @@ def _serialize_to_record_solutions(translate: Callable[..., str], index: int, op
     parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
     if operation.delete_template is not None:
         parts.append(f"DELETE {{ {operation.delete_template.to_sparql('')} }}")
+    later_operations: list[str] = []
     if operation.insert_template is not None:
-        parts.append(f"INSERT {{ {operation.insert_template.to_sparql(_BLANK_NODE_VARIABLE_PREFIX)} }}")
+        insert_clause, later_operations = serialize_insert_template(
+            operation.insert_template, _BLANK_NODE_VARIABLE_PREFIX, operation.with_graph
+        )
+        parts.append(insert_clause)
     using, where = _build_using_clauses(operation)
     where = translate(operation, where)
     parts += using
     parts.append(f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}")
-    return " ".join(parts)
+    return " ; ".join([" ".join(parts), *later_operations])
 
 
 def _list_dataset_graphs(operation: ModifyOperation) -> tuple[list[GraphRef], list[NamedNode]]:

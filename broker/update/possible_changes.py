@@ -61,6 +61,7 @@ from .operations import (
     UpdateOperationParser,
 )
 from .plain_data import parse_single_data_block
+from .template_parts import fill_template
 
 NO_CHANGES = PossibleDatasetChanges(frozenset())
 _DUMMY_IRI = NamedNode("urn:x-triplewire:any")
@@ -167,10 +168,7 @@ class ChangePredictor:
         solutions = [dict(zip(results.vars, row, strict=True)) for row in results.rows]
         default_graph = first_operation.with_graph or DefaultGraph()
         quads = {
-            quad
-            for template in first_operation.templates
-            for solution in solutions
-            for quad in template.instantiate_quads(solution, default_graph)
+            quad for template in first_operation.templates for quad in fill_template(template, solutions, default_graph)
         }
         return self._quads_to_possible_changes(quads) | prediction.later_operation_changes
 

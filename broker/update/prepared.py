@@ -35,6 +35,7 @@ from .expressions import Slots, read_clock
 from .general_planner import WhereClauseEvaluator
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
 from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
+from .template_parts import split_template
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 from .where_steps import MAX_SOLUTIONS, NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 
@@ -154,6 +155,9 @@ class PreparedOperation:
     blank_node_slots: Sequence[int]
     delete_template: Sequence[_QuadToBuild]
     insert_template: Sequence[_QuadToBuild]
+    quads_per_solution: int  # of those two templates, which lack the shared parts
+    shared_delete_parts: Sequence[_SharedPart]
+    shared_insert_parts: Sequence[_SharedPart]
 
     @classmethod
     def compile(
@@ -178,6 +182,10 @@ class PreparedOperation:
             QuadTemplate.from_quad_block(block or tree.QuadBlock(()), base_iri)
             for block in (node.delete_template, node.insert_template)
         ]
+        delete, delete_parts = split_template(delete)
+        insert, insert_parts = split_template(insert)
+        shared_delete_parts = [_SharedPart(part, table, graph) for part in delete_parts]
+        shared_insert_parts = [_SharedPart(part, table, graph) for part in insert_parts]
         delete_slots = [table.find_quad_slots(quad, graph) for quad in delete.quads]
         insert_slots = [table.find_quad_slots(quad, graph) for quad in insert.quads]
         if delete.blank_node_variables or parameter_count + len(table.initial_values) > _MAX_SLOTS:
@@ -190,6 +198,9 @@ class PreparedOperation:
             blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
             delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
             insert_template=[(quad, None) for quad in insert_slots],
+            quads_per_solution=len(delete_slots) + len(insert_slots),
+            shared_delete_parts=shared_delete_parts,
+            shared_insert_parts=shared_insert_parts,
         )
 
     def run(self, operation: SplitOperation, overlay: StoreOverlay) -> tuple[set[Quad], set[Quad]]:
@@ -204,14 +215,18 @@ class PreparedOperation:
         solutions = self._start_solutions(slots, operation.values_rows, overlay) if self.values_slots else [slots]
         for step in self.where_steps:
             solutions = step(solutions, overlay)
-        overlay.reserve_quads(len(solutions) * (len(self.delete_template) + len(self.insert_template)))
+        overlay.reserve_quads(len(solutions) * self.quads_per_solution)
         for slot in self.blank_node_slots:
             for slots in solutions:
                 slots[slot] = BlankNode()
         deleted, graphs = _fill_template(self.delete_template, solutions)
+        for part in self.shared_delete_parts:
+            part.fill(solutions, overlay, deleted, graphs)
         if deleted:
             overlay.delete(deleted, graphs)
         inserted, graphs = _fill_template(self.insert_template, solutions)
+        for part in self.shared_insert_parts:
+            part.fill(solutions, overlay, inserted, graphs)
         if inserted:
             overlay.insert(inserted, graphs)
         return deleted, inserted
@@ -226,6 +241,25 @@ class PreparedOperation:
                 slots[slot] = term
             solutions.append(slots.copy())
         return solutions
+
+
+class _SharedPart:
+    """A compiled part of a template that many solutions may fill in the same way (`template_parts.py`)."""
+
+    def __init__(self, part: QuadTemplate, table: SlotTable, graph: TemplateTerm) -> None:
+        self._template = [(table.find_quad_slots(quad, graph), None) for quad in part.quads]
+        self._variable_slots = [table.find_slot(TemplateVariable(name)) for name in part.variables]
+
+    def fill(self, solutions: list[Slots], overlay: StoreOverlay, quads: set[Quad], graphs: list[Any]) -> None:
+        """Add the part's quads for all solutions to `quads`, and their graphs to `graphs`."""
+        if len(solutions) > 1:
+            overlay.spend(len(solutions))
+            solution_by_values = {tuple([slots[slot] for slot in self._variable_slots]): slots for slots in solutions}
+            solutions = list(solution_by_values.values())
+        overlay.reserve_quads(len(solutions) * len(self._template))
+        new_quads, new_graphs = _fill_template(self._template, solutions)
+        quads.update(new_quads)
+        graphs.extend(new_graphs)
 
 
 def _fill_template(template: Sequence[_QuadToBuild], solutions: list[Slots]) -> tuple[set[Quad], list[Any]]:

@@ -240,6 +240,15 @@ class QuadTemplate:
         return " ".join(parts)
 
 
+def find_variables(terms: Iterable[TemplateTerm]) -> Iterator[str]:
+    """Yield the names of the variables and blank nodes in some terms, including those inside triple terms."""
+    for term in terms:
+        if isinstance(term, TemplateVariable):
+            yield term.name
+        elif isinstance(term, _TripleTermTemplate):
+            yield from find_variables((term.subject, term.predicate, term.object))
+
+
 def parse_template_term(constant: tree.Constant, base_iri: str) -> TemplateTerm:
     """Convert a constant of the parser's tree into a term or a placeholder. Raise `SyntaxError` if it is invalid."""
     return QuadTemplate.from_quad_block(tree.QuadBlock((f"<urn:s> <urn:p> {constant.text} .",)), base_iri).quads[0][2]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -241,3 +243,27 @@ def test_blank_node_deleted_and_reinserted_under_another_predicate_keeps_its_ide
     delta = plan_delta(store, "DELETE { <a> <v> ?x } INSERT { <a> <w> ?x } WHERE { <a> <v> ?x }")
     assert delta is not None
     assert [quad.object for quad in delta.inserted] == [node]
+
+
+def test_random_templates_with_shared_parts_match_oxigraph(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.update.template_parts._MIN_QUADS_IN_SHARED_PART", 2)
+    monkeypatch.setattr("triplewire.broker.update.template_parts._MAX_REMEMBERED_COMBINATIONS", 3)
+    rng = Random(1)
+    store = Store()
+    store.update(DATA, base_iri=BASE)
+
+    def draw_template(subjects):
+        blocks = []
+        for _ in range(3):
+            term = rng.choice(["1", "?o", "?w", "<<( ?s <v> ?o )>>"])
+            triples = f"{rng.choice(subjects)} <v> {term} ; <u> {rng.choice([term, term, '2'])} ."
+            blocks.append(rng.choice([triples, triples, f"GRAPH <k> {{ {triples} }}"]))
+        return " ".join(blocks)
+
+    # This operation needs a dry run, and reveals what the first one has left there.
+    count = "INSERT { <n> <n> ?n } WHERE { SELECT (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?u ?o } } } }"
+    for _ in range(60):
+        where = rng.choice(["?s ?p ?o", "?s <v> ?o OPTIONAL { ?o <w> ?w }", "?s <absent> ?o"])
+        templates = f"DELETE {{ {draw_template(['<a>', '?s'])} }} INSERT {{ {draw_template(['<a>', '?s', '[]'])} }}"
+        operation = f"{rng.choice(['', 'WITH <g>'])} {templates} WHERE {{ {where} }}"
+        assert_plan_matches_oxigraph(store, rng.choice([operation, f"{operation} ; {count}"]))

@@ -206,6 +206,21 @@ def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     assert outcomes["refused"] > 20
 
 
+@pytest.mark.parametrize("seed", slow_after(1, range(10, 13)))
+def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypatch, seed):
+    monkeypatch.setattr("triplewire.broker.update.template_parts._MIN_QUADS_IN_SHARED_PART", 1)
+    assert compare_with_general_planner(seed)["changed"] > EXAMPLES_PER_SEED * 0.2
+
+
+def test_long_template_with_many_solutions_stays_within_the_budget():
+    store = pyoxigraph.Store()
+    store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(900))
+    objects = " , ".join(map(str, range(100)))
+    text = f"DELETE {{ ?s e:p {objects} }} INSERT {{ e:s e:q ?o , {objects} }} WHERE {{ BIND(e:s AS ?s) ?s e:p ?o }}"
+    delta = plan(text, store)
+    assert (len(delta.deleted), len(delta.inserted)) == (100, 900)
+
+
 def plan(text, store=None, limits=None, evaluator=None):
     planner = PreparedUpdatePlanner(CONFIG, limits or LimitsConfig(), evaluator)
     return planner.compute_delta(pyoxigraph.Store() if store is None else store, Update(text))

@@ -15,6 +15,7 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import split_into_shape_and_constants
+from triplewire.broker.update.template_parts import fill_template
 from triplewire.broker.update.templates import ConstantPlaceholder, QuadTemplate, parse_trig
 
 BASE = "http://localhost/"
@@ -285,3 +286,11 @@ def test_number_in_an_illegal_position_is_a_syntax_error_also_when_parsed_as_a_p
     for slots in (None, {text.rindex("5"): 0}):
         with pytest.raises(SparqlSyntaxError):
             parse_insert_template(text, slots)
+
+
+def test_long_template_yields_each_quad_once_for_interleaved_solutions():
+    objects = ", ".join(map(str, range(20)))
+    template = parse_body(f"<urn:r> <urn:old> ?o ; <urn:p> {objects} . ?s <urn:p> {objects}")
+    solutions = [{"s": [A, B][number % 2], "o": Literal(number)} for number in range(30)]
+    quads = list(fill_template(template, solutions, G))
+    assert len(quads) == len(set(quads)) == 30 + 3 * 20
