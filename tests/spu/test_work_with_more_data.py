@@ -132,7 +132,8 @@ def count_work_of_peaks(query, past_length, normal_value="0e0"):
                 insert_readings(broker, [second], value)
             assert not evaluate.called
             assert view.bag == broker.fresh(view.query)
-            broker.update(f"{TW} INSERT {{ GRAPH ?g {{ ?a tw:seenAt 1 }} }} WHERE {{ GRAPH ?g {{ ?a a tw:Alarm }} }}")
+            # An alarm whose row has vanished ends only when it is acknowledged.
+            broker.update(f"{TW} WITH <urn:alarms> INSERT {{ ?a tw:seenAt ?t }} WHERE {{ ?a tw:missingSince ?t }}")
         assert broker.counts == (2, 2)
         return network.budget.step_count - before
 
