@@ -10,7 +10,6 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Store
 
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import (
     NS_PER_SECOND,
     TimestampDeadlineQueue,
