@@ -8,7 +8,7 @@ from urllib.parse import quote
 def encode_iri_part(text: str) -> str:
     """Percent-encode spaces and reserved characters, but not letters such as `ü` (R2RML, section 7.3)."""
     if text.isascii():
-        return quote(text, safe="")
+        return text if text.isalnum() else quote(text, safe="")
     return "".join(character if _is_ucschar(ord(character)) else quote(character, safe="") for character in text)
 
 

@@ -23,6 +23,9 @@ from contextlib import suppress
 from functools import cached_property, partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
+from pyoxigraph import NamedNode
+
+from triplewire.broker.alarm_terms import is_key_property
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Row
 
@@ -178,10 +181,9 @@ class _TermSum:
                 return _DeltaTerm((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
             case Exists() | Distinct():
                 inputs = tuple(slot for slot in item.slots if slot not in compiler.constants)
-                # Joining the parameters spares the tests of candidates that no instance has.
                 needs_instance = any(slot < 0 for slot in inputs)
                 context = [
-                    step._replace(is_required=needs_instance and isinstance(step.item, ParameterLookup))
+                    step._replace(is_required=_rules_out_most(step.item, needs_instance=needs_instance))
                     for step in steps
                 ]
                 candidates = _TermSum(compiler, item.body, context, inputs)
@@ -191,6 +193,14 @@ class _TermSum:
                     start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key
                 )
         return None  # VALUES never changes
+
+
+def _rules_out_most(item: object, *, needs_instance: bool) -> bool:
+    """Check whether joining an item spares the tests of most candidates: those without an instance, or an alarm."""
+    match item:
+        case Lookup(QuadSource(predicate=NamedNode() as predicate)):
+            return is_key_property(predicate)
+    return needs_instance and isinstance(item, ParameterLookup)
 
 
 def _find_flips(

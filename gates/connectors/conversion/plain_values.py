@@ -1,4 +1,4 @@
-"""Fast path for the most common values of a prepared template: absolute IRIs, short numbers, and times of arrival.
+"""Fast path for the most common values of a prepared template: absolute IRIs, short numbers, and times in UTC.
 
 The general path writes a value as SPARQL (`jsap/terms.py`), and parses that text again. These values are already in
 their final form, so both the text and the term follow directly.
@@ -6,6 +6,7 @@ their final form, so both the text and the term follow directly.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -22,6 +23,9 @@ from triplewire.jsap.terms import ForcedBinding, expand_iri
 _TextAndTerm: TypeAlias = tuple[str, NamedNode | Literal]
 
 _DATE_TIME = NamedNode(XSD + "dateTime")
+_UTC_TIME_PATTERN = re.compile(
+    r"([0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9])(\.[0-9]{1,9}|)(?:Z|\+00:00)"
+)
 _DECIMAL = NamedNode(XSD + "decimal")
 
 
@@ -45,15 +49,22 @@ def choose_plain_converter(
 
 
 def _convert_untyped(value: object) -> _TextAndTerm | None:
-    return _convert_time(value) or _convert_number({Decimal}, _DECIMAL, f'"^^<{XSD}decimal>', value)
+    if type(value) is datetime:
+        return _convert_time(value)
+    return _convert_number({Decimal}, _DECIMAL, f'"^^<{XSD}decimal>', value)
 
 
 def _convert_time(value: object) -> _TextAndTerm | None:
-    if type(value) is not datetime or value.tzinfo is not UTC:
+    if type(value) is datetime and value.tzinfo is UTC:
+        value = value.isoformat().replace("+00:00", "Z")
+    if type(value) is not str or (match := _UTC_TIME_PATTERN.fullmatch(value)) is None:
         return None
-    text = value.isoformat().removesuffix("+00:00")
-    canonical_text = text.rstrip("0") if value.microsecond else text
-    return f'"{text}Z"^^<{XSD}dateTime>', Literal(f"{canonical_text}Z", datatype=_DATE_TIME)
+    seconds, fraction = match.groups()
+    try:
+        datetime.fromisoformat(seconds)
+    except ValueError:  # there is no such day
+        return None
+    return f'"{value}"^^<{XSD}dateTime>', Literal(f"{seconds}{fraction.rstrip('0.')}Z", datatype=_DATE_TIME)
 
 
 def _convert_iri(namespaces: Mapping[str, str], value: object) -> _TextAndTerm | None:

@@ -22,6 +22,7 @@ def draw_value(rng):
     text = rng.choice(IRI_PARTS[:4]) + "".join(rng.choices(IRI_PARTS, k=rng.randint(0, 3)))
     zone = rng.choice([UTC, UTC, None, timezone(timedelta(hours=1))])
     time = datetime(rng.randint(1, 9999), 1, 1, 0, 0, rng.choice([0, 10]), rng.choice([0, 1, 250_000]), zone)
+    time = rng.choice([time, time.isoformat(timespec="milliseconds"), "2026-02-30T00:00:00Z"])
     return rng.choice([time, number, Decimal(number).scaleb(rng.randint(-5, 2)), str(number), bool(number), text, None])
 
 
