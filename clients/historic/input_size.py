@@ -11,8 +11,9 @@ from .errors import SourceError
 from .lexical import SOSA_SIMPLE_RESULT
 from .part_files import is_local_path
 from .plan import ConstantTerm, MappingPlan, MappingSource
+from .sources.local_files import list_local_files
 from .sources.parquet_files import open_parquet_file
-from .sources.unpacked import has_compressed_suffix, list_local_files, read_stored_sample
+from .sources.unpacked import has_compressed_suffix, read_stored_sample
 
 _SAMPLE_BYTES: Final = 64 << 10
 _MAX_SAMPLED_FILES: Final = 8

@@ -12,7 +12,7 @@ characters are unescaped. The datatype xsd:string is omitted.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
 
@@ -293,6 +293,13 @@ class MappingSource:
     # The user's files, if `path` has copies of them. The field is left out of the `repr`, because that text identifies
     # a mapping in stored manifests and logs.
     origins: FileOrigins = field(default=FileOrigins(), repr=False, compare=False)
+    sheets: tuple[str, ...] = field(default=(), repr=False)  # Names or `*`. The default is the first visible sheet.
+    notes: tuple[str, ...] = field(default=(), repr=False, compare=False)  # What unpacking has left out.
+
+    def __repr__(self) -> str:
+        """Include `sheets` only if they are set, so that other mappings keep their stored hashes."""
+        names = [each.name for each in fields(self) if each.repr or (each.name == "sheets" and self.sheets)]
+        return f"MappingSource({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
     @property
     def uses_spark_reader(self) -> bool:

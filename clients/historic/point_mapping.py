@@ -115,6 +115,6 @@ def _advise_separation(history: History) -> str:
         return "give each table a `property` of its own"
     return (
         'import into another history with key = ["sensor", "property"], such as the `history` of an input, or give '
-        f"each series a `{history.key[0]}` of its own. Do not import them one after another under the same key, "
-        "because they would replace each other"
+        f"each series a `{history.key[0]}` of its own. If each column is a sensor, draft with --sensor-per-column. "
+        "Do not import them one after another under the same key, because they would replace each other"
     )

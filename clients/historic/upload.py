@@ -29,6 +29,7 @@ from triplewire.clients.historic.short_mapping.drafting import MappingDraft, dra
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.historic.short_mapping.units import SYMBOL_BY_UNIT_IRI
+from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .errors import HistoryError
 from .lexical import SOSA
@@ -65,8 +66,9 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     values = tomllib.loads(draft.text)
     response: dict[str, Any] = {
         "kind": "readings",
+        "sheets": list_filled_sheets(path),
         "mapping": draft.text,
-        "settings": _describe_settings(draft, values),
+        "settings": _describe_settings(draft, values) | {"sensor_per_column": corrections.sensor_per_column},
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
     }
     if draft.key.times is None or not draft.value_columns:
@@ -88,6 +90,7 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
 def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -> dict[str, Any]:
     response: dict[str, Any] = {
         "kind": "register",
+        "sheets": list_filled_sheets(path),
         "mapping": draft.text,
         "settings": _describe_register_settings(draft),
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
@@ -141,7 +144,7 @@ def _describe_rejections(preview: ImportPreview) -> dict[str, Any]:
 def _describe_settings(draft: MappingDraft, values: dict[str, Any]) -> dict[str, Any]:
     """Return the choices of a draft, under the names by which `DraftCorrections` changes them."""
     names, times, roles = draft.column_names, draft.key.times, draft.key.roles
-    zone, sensor = values["time"].get("zone"), values["sensor"]
+    zone, sensor = values["time"].get("zone"), values.get("sensor")
     units = {observation["value"]: observation.get("unit", "") for observation in values.get("observation", ())}
     return {
         "columns": names,

@@ -8,15 +8,17 @@ broker reads up to four files at a time, each for up to 90 seconds. A file witho
 `unreadable_file`. The URL has these parameters:
 
 - `name`: The file's name, by default data.csv. Its suffix determines the format, unless the content is JSON or Parquet.
-- `corrections`: A JSON object whose `kind` is `readings` or `register`. Both kinds take `sensor_columns`, `date_order`
-  and `zone`. Readings also take `time_columns`, `time_format`, `sensor_name`, `units` (by column), `series_units` (by
-  property or entity), `value_columns` (any columns, in place of the guessed ones) and `ignored_columns`. A register
-  also takes `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
+- `corrections`: A JSON object whose `kind` is `readings` or `register`. Both kinds take `sheets` (a list of names, or
+  of `*`), `sensor_columns`, `date_order` and `zone`. Readings also take `time_columns`, `time_format`, `sensor_name`,
+  `sensor_per_column` (the quantity of all columns), `units` (by column), `series_units` (by property or entity),
+  `value_columns` (any columns, in place of the guessed ones) and `ignored_columns`. A register also takes
+  `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
 - `updates`: With `true`, the response includes the updates that import the file.
 
 The response has these members:
 
 - `kind`: `readings` or `register`.
+- `sheets`: The names of a workbook's sheets.
 - `mapping`, `settings`, `guesses`: The draft as TOML, its choices, and the choices that are not certain.
 - `problem`: The reason why the draft cannot be used. There are then no readings and no updates.
 - `table`, `readings`: The sensor, property, time, value and unit of some readings, and the number of all.

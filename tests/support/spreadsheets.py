@@ -15,3 +15,15 @@ def write_spreadsheet(path, rows):
             value, style = cell if isinstance(cell, tuple) else (cell, 0)
             workbook.active.cell(row_number, column, value).number_format = NUMBER_FORMATS[style]
     workbook.save(path)
+
+
+def write_sheets(path, rows_by_title, hidden=()):
+    """Write an .xlsx file with several sheets."""
+    workbook = Workbook()
+    workbook.remove(workbook.active)
+    for title, rows in rows_by_title.items():
+        sheet = workbook.create_sheet(title)
+        sheet.sheet_state = "hidden" if title in hidden else "visible"
+        for row in rows:
+            sheet.append(row)
+    workbook.save(path)

@@ -20,7 +20,7 @@ from triplewire.clients.historic.short_mapping.corrections import DraftCorrectio
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
-from triplewire.clients.historic.sources.unpacked import list_local_files
+from triplewire.clients.historic.sources.local_files import list_local_files
 
 from .draft_questions import Draft, ZoneParam, draft_with_choices
 from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
@@ -88,12 +88,24 @@ class _LocalSample(click.Path):
     help="Column that names the sensor, or the thing of a register. Repeat it if several do that together.",
 )
 @click.option(
+    "--sensor-per-column",
+    metavar="QUANTITY",
+    help="Treat each column of values as a sensor that measures this quantity, such as PM10.",
+)
+@click.option(
     "--column",
     "kept_columns",
     metavar="COLUMN",
     multiple=True,
     help="Which of the detected columns of values to import. You can also name any other column, even one with text. "
     "Repeat the option for each column.  [all]",
+)
+@click.option(
+    "--sheet",
+    "sheets",
+    metavar="NAME",
+    multiple=True,
+    help="Sheet of a workbook to read, or '*' for all visible sheets. Repeat it for several.  [the first visible]",
 )
 @spark_options
 @click.argument("file", type=_LocalSample(exists=True, path_type=Path))
@@ -107,7 +119,9 @@ def draft(
     zone: str | None,
     sensor: str | None,
     sensor_columns: tuple[str, ...],
+    sensor_per_column: str | None,
     kept_columns: tuple[str, ...],
+    sheets: tuple[str, ...],
     spark: SparkOptions,
 ) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
@@ -124,17 +138,26 @@ def draft(
     """
     if sensor is not None and (sensor_columns or kind == "register" or not sensor.strip()):
         raise click.UsageError("--sensor takes a name, and cannot be combined with --sensor-column or --as register")
+    if sensor_per_column is not None and (
+        sensor or sensor_columns or kind == "register" or not sensor_per_column.strip()
+    ):
+        raise click.UsageError(
+            "--sensor-per-column takes a quantity, and cannot be combined with --sensor, --sensor-column "
+            "or --as register"
+        )
     if (time_columns or time_format) and kind == "register":
         raise click.UsageError("--time-column and --time-format cannot be combined with --as register")
     if out is not None and out.exists():
         raise click.ClickException(f"{out} already exists: name a new file")
     corrections = DraftCorrections(
-        kind="readings" if sensor or time_columns or time_format else kind or "",
+        kind="readings" if sensor or sensor_per_column or time_columns or time_format else kind or "",
         time_columns=time_columns,
         time_format=time_format or "",
         zone=zone or "",
         sensor_name=sensor or "",
-        sensor_columns=sensor_columns if sensor or sensor_columns else None,
+        sensor_columns=sensor_columns if sensor or sensor_columns or sensor_per_column else None,
+        sensor_per_column=sensor_per_column or "",
+        sheets=sheets,
     )
     drafted = draft_with_choices(file, corrections, kept_columns)
     if isinstance(drafted, MappingDraft) and not drafted.value_columns:
@@ -200,6 +223,7 @@ def _check_first_rows(drafted: Draft, file: Path) -> str:
         return ""
     except (HistoryError, tomllib.TOMLDecodeError) as error:
         return str(error)
+    print_notes(preview.notes)
     if isinstance(drafted, MappingDraft):
         return _describe_rejections(preview)
     return _describe_rejections(preview) or Register.from_quads(mapping, preview.quads).describe_conflicts() or ""

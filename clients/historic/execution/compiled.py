@@ -68,6 +68,7 @@ class CompiledMapping:
         """The assumptions that were made about the sources."""
         notes = list(self._pattern_notes)
         for table in self.tables.values():
+            notes += table.mapping_source.notes
             notes += map(table.mapping_source.origins.restore_names, table.report_notes)
         return tuple(notes)
 

@@ -19,6 +19,7 @@ from typing import Any
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
+from triplewire.clients.historic.sources.local_files import list_local_files
 
 _MAX_STATE_FILE_BYTES = 64 * 1024
 
@@ -175,7 +176,8 @@ def _expand_source_path(source: str) -> Iterator[Path]:
     literal_path = to_local_path(source)
     # An existing name is taken literally, even if it has glob characters.
     for path in [literal_path] if literal_path.exists() else map(Path, sorted(glob.glob(str(literal_path)))):  # noqa: PTH207
-        for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
+        # `rglob` includes the hidden log of a table, but does not follow links to folders.
+        for file in sorted({*path.rglob("*"), *list_local_files(str(path))}) if path.is_dir() else [path]:
             if file.is_file():
                 yield file
 

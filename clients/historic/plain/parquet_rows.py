@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from datetime import date, datetime
 from decimal import Decimal
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import unquote
 
 from triplewire.broker.values.namespaces import XSD
-from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema, open_parquet_file
+from triplewire.clients.historic.sources.partitions import Partitions
 
 from .terms import TypedText, canonicalize_decimal
 from .times import format_date_time
@@ -22,7 +20,6 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _BATCH_ROWS: Final = 1000
-_NULL_PARTITION: Final = "__HIVE_DEFAULT_PARTITION__"
 
 
 def read_parquet_rows(path: Path, schema: ParquetSchema) -> Iterator[tuple[dict[str, Any], float]]:
@@ -40,31 +37,17 @@ def read_parquet_rows(path: Path, schema: ParquetSchema) -> Iterator[tuple[dict[
                 yield dict(zip(names, values, strict=True)), count / total
 
 
-def read_partition_cells(root: Path, files: Sequence[Path]) -> dict[Path, dict[str, Any]]:
-    """Return for each file the columns that its folders below `root` state, as in `station=7/part-0.parquet`.
-
-    Raises:
-        SparkRequired: A file is in a subfolder that is not a partition, or `root` is a glob that matches partitions.
-    """
-    cells_by_file: dict[Path, dict[str, Any]] = {}
-    for file in files:
-        if not root.exists() and "=" in str(file.parent):
-            raise SparkRequired(f"only Spark finds the partitions that match {root}")
-        folders = file.relative_to(root).parts[:-1] if root.is_dir() else ()
-        if not all("=" in folder for folder in folders):
-            raise SparkRequired(f"{file.parent} is a subfolder of Parquet files whose name is not like `column=value`")
-        pairs = (folder.split("=", 1) for folder in folders)
-        cells_by_file[file] = {
-            unquote(name): None if text == _NULL_PARTITION else unquote(text) for name, text in pairs
-        }
-    for name in {name for cells in cells_by_file.values() for name in cells}:
-        filled = [cells for cells in cells_by_file.values() if cells.get(name) is not None]
-        for pattern, convert in ((r"[+-]?[0-9]+", int), (r"[+-]?[0-9]*\.?[0-9]+", float)):
-            if all(re.fullmatch(pattern, cells[name]) for cells in filled):  # Spark infers these types too.
-                for cells in filled:
-                    cells[name] = convert(cells[name])
-                break
-    return cells_by_file
+def read_partition_cells(partitions: Partitions, file: Path) -> dict[str, Any]:
+    """Return the typed value of each partition column for the rows of a file."""
+    cells: dict[str, Any] = dict.fromkeys(partitions.types)
+    for name, text in partitions.read_cells(file.parent).items():
+        if text is None or partitions.types[name] == "string":
+            cells[name] = text
+        elif partitions.types[name] == "date":
+            cells[name] = TypedText(text, f"{XSD}date")
+        else:
+            cells[name] = int(text)
+    return cells
 
 
 def _convert_array(array: pa.Array) -> list[Any]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
-from triplewire.clients.historic.part_files import is_local_path, to_local_path
+from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import JsonPathSteps, parse_json_path
 from triplewire.clients.historic.sources.csv_layout import (
@@ -25,14 +25,15 @@ from triplewire.clients.historic.sources.csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
+from triplewire.clients.historic.sources.local_files import list_local_files
 from triplewire.clients.historic.sources.offset_check import OffsetCheck
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema
+from triplewire.clients.historic.sources.partitions import Partitions
 from triplewire.clients.historic.sources.saved_pages import describe_missing_pages, has_next_page
 from triplewire.clients.historic.sources.unpacked import (
     SUFFIXES_ONLY_FOR_SPARK,
     build_file_name_cell,
     decode_content,
-    list_local_files,
     open_source_file,
 )
 
@@ -73,15 +74,14 @@ class SourceReader:
         if not self._files:
             # Spark knows more kinds of globs, and its default file system may be remote.
             raise SparkRequired(f"{source.path}: no local file with content was found")
-        self._partition_cells: dict[Path, dict[str, Any]] = {}
-        if source.format == "parquet":
-            self._partition_cells = read_partition_cells(to_local_path(source.path), self._files)
-        elif any(file.suffix in SUFFIXES_ONLY_FOR_SPARK for file in self._files):
+        parquet_files = self._files if source.format == "parquet" else []
+        if not parquet_files and any(file.suffix in SUFFIXES_ONLY_FOR_SPARK for file in self._files):
             raise SparkRequired(f"{source.name} has a compression that only Spark reads")
         self._columns_by_file: dict[Path, tuple[str, ...]] = {}
-        self._parquet_schema = ParquetSchema(self._files if source.format == "parquet" else ())
-        for file, cells in self._partition_cells.items():
-            names = (*self._parquet_schema.column_names, *cells)
+        self._parquet_schema = ParquetSchema(parquet_files)
+        self._partitions = Partitions(source.path, parquet_files)
+        names = (*self._parquet_schema.column_names, *self._partitions.types)
+        for file in parquet_files:
             self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
         self._files_with_next_page: set[Path] = set()
@@ -106,7 +106,8 @@ class SourceReader:
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
-        Further notes say if the files are pages of a longer list, or state an offset that contradicts the mapping.
+        Further notes name unread files and sheets, and say if the files are pages of a longer list, or state an offset
+        that contradicts the mapping.
 
         Raises:
             SourceError: All files lack a mapped column.
@@ -127,7 +128,11 @@ class SourceReader:
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
         if self._files_with_next_page.issuperset(self._files):
             notes.append(describe_missing_pages(str(self._files[-1])))
-        return [*map(self._source.origins.restore_names, notes), *self._offset_check.describe_contradictions()]
+        return [
+            *self._source.notes,
+            *map(self._source.origins.restore_names, notes),
+            *self._offset_check.describe_contradictions(),
+        ]
 
     def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
         """Yield the rows of all files in order, or of one. The source's `nulls`, `keep` and `drop` are not applied.
@@ -156,11 +161,14 @@ class SourceReader:
 
     def _read_parquet(self, file: Path) -> Iterator[SourceRow]:
         earlier_bytes, size = self._read_bytes, file.stat().st_size
-        other_cells = self._partition_cells[file] | _build_file_name_cells(file)
+        other_cells = read_partition_cells(self._partitions, file) | _build_file_name_cells(file)
+        unstated_columns = [name for name in self._partitions.partial_columns if other_cells[name] is None]
         # As in Spark, a column that only some files have is null in the others.
         null_cells = dict.fromkeys(self._parquet_schema.column_names)
         for number, (cells, fraction) in enumerate(read_parquet_rows(file, self._parquet_schema), start=1):
             self._read_bytes = earlier_bytes + fraction * size
+            for name in unstated_columns:
+                other_cells[name] = None if cells.get(name) is None else str(cells[name])
             yield SourceRow(
                 file,
                 number,

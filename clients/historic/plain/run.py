@@ -32,8 +32,8 @@ from triplewire.clients.historic.parts.report import MappingReport
 from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
+from triplewire.clients.historic.sources.local_files import list_local_files
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
-from triplewire.clients.historic.sources.unpacked import list_local_files
 
 from .evaluation import RowEvaluator, SourceMapper
 from .local_folder import LocalFolder

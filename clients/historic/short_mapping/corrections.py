@@ -47,6 +47,8 @@ class DraftCorrections:
         class_name: The local name of the things' class.
         iri_prefix: The path between the base and a thing's ID.
         column_roles: The role of each column of a register.
+        sheets: The sheets to read of each workbook, or `*` for all visible ones.
+        sensor_per_column: The name of a quantity. If it is given, each column of values is a sensor of that quantity.
     """
 
     time_columns: tuple[str, ...] = ()
@@ -64,3 +66,10 @@ class DraftCorrections:
     iri_prefix: str = ""
     column_roles: Mapping[str, ColumnRole] = field(default_factory=dict)
     value_columns: tuple[str, ...] | None = None
+    sheets: tuple[str, ...] = ()
+    sensor_per_column: str = ""
+
+    @property
+    def named_columns(self) -> tuple[str, ...]:
+        """The columns that the user has named, which tell the header from other lines."""
+        return (*self.time_columns, *(self.sensor_columns or ()), *(self.value_columns or ()))

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
+from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .id_columns import has_iris
 from .mapping_file import find_format_by_suffix
@@ -48,17 +48,19 @@ def format_placeholder(column_name: str) -> str:
     return "{" + re.sub(r"([{}\\])", r"\\\1", column_name) + "}"
 
 
-def draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
+def draft_source_section(sheet: CsvSample, path: Path, chosen_sheets: Sequence[str]) -> list[str]:
     """Draft the `[source]` table that reads the file of a sample."""
     if isinstance(sheet, RecordSample):
         return _draft_record_source_section(sheet, path)
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
     if find_format_by_suffix(path.name) != "csv":
         lines.append('format = "csv"')
-    if len(titles := list_visible_sheets(path)) > 1:
-        lines[-1] = mark_guess(
-            lines[-1], f"only the sheet {titles[0]!r} is read, not {', '.join(map(repr, titles[1:]))}"
-        )
+    if chosen_sheets:
+        names = ", ".join(map(to_toml_string, chosen_sheets))
+        lines.append(f"sheet = [{names}]" if len(chosen_sheets) > 1 else f"sheet = {names}")
+    elif len(titles := list_filled_sheets(path)) > 1:
+        names = ", ".join(map(repr, titles))
+        lines[-1] = mark_guess(lines[-1], f"without `sheet`, only the first visible sheet of {names} is read")
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {to_toml_string(sheet.delimiter)}")
     if sheet.has_line_breaks_in_cells:

@@ -6,8 +6,8 @@ import re
 import textwrap
 import tomllib
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -16,7 +16,7 @@ from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, PercentEncoding
-from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
+from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from .column_units import (
@@ -108,8 +108,10 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
         SourceError: The file cannot be read, has no table, or lacks a column that `corrections` names.
     """
     corrections = corrections or DraftCorrections()
+    if corrections.sensor_per_column:
+        corrections = replace(corrections, sensor_columns=())
     format_ = detect_record_format(path)
-    with open_record_sample(path, format_) if format_ else _open_csv_sample(path) as sheet:
+    with open_record_sample(path, format_) if format_ else _open_csv_sample(path, corrections) as sheet:
         key = search_row_key(sheet.with_plain_names(), corrections)
     value_columns = tuple(
         name
@@ -154,16 +156,11 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 
 
 @contextmanager
-def _open_csv_sample(path: Path) -> Iterator[CsvSample]:
-    with open_unpacked_files(path, "csv") as (_, files), ExitStack() as stack:
-        try:
-            sheet = stack.enter_context(open_table_sample(files))
-        except SourceError as error:
-            if len(titles := list_visible_sheets(path)) > 1:
-                raise SourceError(
-                    f"{error}; only the first sheet is read, so move the right one of {', '.join(titles)} to the front"
-                ) from error
-            raise
+def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
+    with (
+        open_unpacked_files(path, "csv", corrections.sheets) as (_, files),
+        open_table_sample(files, corrections.named_columns) as sheet,
+    ):
         yield sheet
 
 
@@ -225,20 +222,20 @@ def _format_draft(
     roles = key.roles
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor_setting(sheet, roles, path, corrections.sensor_name),
+        *_draft_sensor_setting(sheet, roles, path, corrections),
         "",
-        *draft_source_section(sheet, path),
+        *draft_source_section(sheet, path, corrections.sheets),
         *_draft_row_filter(sheet, roles),
         "",
         *_draft_time_section(sheet, key.times),
     ]
-    used_properties: set[str] = set()
+    used_names: set[str] = set()
     for index in roles.measurement_columns:
         name = sheet.column_names[index]
         unit = _format_chosen_unit(sheet, roles, name, corrections)
-        section = _draft_observation_section(sheet, index, roles, used_properties, unit)
+        series = _draft_series_names(sheet, index, roles, used_names, corrections.sensor_per_column)
         if name in value_columns:
-            lines += ["", *section]
+            lines += ["", "[[observation]]", *series, *_draft_value_settings(sheet, index, roles, unit)]
     for indexes, explanation in (
         (roles.unmapped_numeric_columns, "a row has one property"),
         (roles.empty_columns, "they have no numbers"),
@@ -308,14 +305,17 @@ def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
     return []
 
 
-def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, sensor_name: str) -> list[str]:
+def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corrections: DraftCorrections) -> list[str]:
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
+    if corrections.sensor_per_column:
+        return []
     if roles.sensor_columns:
         value = format_name_from_columns("sensor", sheet, roles.sensor_columns)
         return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
-    if sensor_name:
+    if sensor_name := corrections.sensor_name:
         return [f"sensor = {to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]
-    if len(sheet.files) > 1:
+    is_one_workbook = path.suffix.lower() in SPREADSHEET_SUFFIXES and path.is_file()
+    if len(sheet.files) > 1 and not is_one_workbook:
         return [mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
     if stated_name := find_sensor_name_above_table(sheet):
         name = encode_template_value(stated_name, PercentEncoding.IRI)
@@ -394,28 +394,38 @@ def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
     ]
 
 
-def _draft_observation_section(
-    sheet: CsvSample, index: int, roles: ColumnRoles, used_properties: set[str], chosen_unit: str | None
+def _draft_series_names(
+    sheet: CsvSample, index: int, roles: ColumnRoles, used_names: set[str], common_quantity: str
 ) -> list[str]:
-    """Return the TOML lines of the `[[observation]]` table that maps the CSV column `index`.
+    """Draft the `property` of a column. If all columns have a `common_quantity`, the header names the `sensor`.
 
-    `used_properties` keeps the property names distinct if a quantity appears in two units. `chosen_unit` is a result of
-    `_format_chosen_unit`.
+    `used_names` keeps the names distinct if a header appears with two units. Names are spelled as by an input.
     """
+    header = sheet.column_names[index]
+    unit = find_column_unit(sheet.with_plain_names(), index)
+    label = unit.label
+    if common_quantity and not (
+        unit.symbol in UNIT_IRI_BY_SYMBOL and header.endswith((f"({unit.symbol})", f"[{unit.symbol}]"))
+    ):
+        label = header  # The ends of `Room A` and `Berlin, Mitte` belong to the sensor's name.
+    name = next(text for text in (label, header, f"column {index + 1}") if text and text not in used_names)
+    used_names.add(name)
+    lines = []
+    if common_quantity:
+        lines.append(f"sensor = {to_toml_string('sensor/' + encode_template_value(name, PercentEncoding.IRI))}")
+    if roles.property_columns:
+        value = format_name_from_columns("property", sheet, roles.property_columns)
+        return [*lines, mark_guess(f"property = {value}", "the column says what was measured")]
+    return [*lines, f"property = {to_toml_string(encode_template_value(common_quantity or name, PercentEncoding.IRI))}"]
+
+
+def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chosen_unit: str | None) -> list[str]:
+    """Draft the keys of an `[[observation]]` that read a column. `chosen_unit` is a result of `_format_chosen_unit`."""
     name = sheet.column_names[index]
     labeled_sheet = sheet.with_plain_names()
     unit = find_column_unit(labeled_sheet, index)
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
-    quantity = next(text for text in (unit.label, name, f"column {index + 1}") if text and text not in used_properties)
-    used_properties.add(quantity)
-    property_value = to_toml_string(encode_template_value(quantity, PercentEncoding.IRI))  # as an input spells it
-    if roles.property_columns:
-        property_value = mark_guess(
-            format_name_from_columns("property", sheet, roles.property_columns), "the column says what was measured"
-        )
     lines = [
-        "[[observation]]",
-        f"property = {property_value}",
         mark_guess(
             f"value = {to_toml_string(name)}",
             _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),

@@ -197,6 +197,7 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         trim_cells=True,
         skip_lines=_parse_skip_lines(table, has_header=header),
         options=_parse_spark_options(table.get_table("options")),
+        sheets=table.get_scalars_as_strings("sheet"),
     )
     keep, drop = (_parse_row_conditions(table.get_table(key), source) for key in ("keep", "drop"))
     table.reject_unknown_keys()

@@ -73,10 +73,12 @@ def draft_register(path: Path, corrections: DraftCorrections | None = None) -> R
         SourceError: The user has asked for a register, and the file has no table or lacks a corrected column.
     """
     corrections = corrections or DraftCorrections()
-    if corrections.kind == "readings" or (not corrections.kind and corrections.time_columns):
+    if corrections.kind == "readings" or (
+        not corrections.kind and (corrections.time_columns or corrections.sensor_per_column)
+    ):
         return None
     try:
-        with open_register_table(path) as table:
+        with open_register_table(path, corrections) as table:
             return _build_draft(table, path, corrections) if corrections.kind or is_register(table) else None
     except SourceError:
         if corrections.kind:
@@ -104,7 +106,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         'base = "http://example.org/"',
         mark_guess(f"register = {to_toml_string('register/' + _encode(register_name))}", kind_doubt),
         "",
-        *draft_source_section(table, path),
+        *draft_source_section(table, path, corrections.sheets),
         *_draft_total_filter(columns[id_indexes[0]]),
         "",
         "[[description]]",

@@ -16,11 +16,13 @@ from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
+    count_header_matches,
     make_unique_column_names,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
+from .corrections import DraftCorrections
 from .record_sample import open_record_sample
 from .sheet import NUMBER_REGEX, CsvSample
 
@@ -30,7 +32,7 @@ _YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
 
 
 @contextmanager
-def open_register_table(path: Path) -> Iterator[CsvSample]:
+def open_register_table(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     """Yield the header and the first rows of a file, or of the first file in a folder.
 
     Raises:
@@ -40,15 +42,17 @@ def open_register_table(path: Path) -> Iterator[CsvSample]:
         with open_record_sample(path, format_) as records:
             yield records
         return
-    with open_unpacked_files(path, "csv") as (_, files):
-        table = read_table_below_header(files)
+    with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
+        table = read_table_below_header(files, corrections.named_columns)
         if table is None:
             raise SourceError(f"{path}: no table was found: a register needs a line of column names, and rows below it")
         yield table
 
 
-def read_table_below_header(files: tuple[Path, ...]) -> CsvSample | None:
+def read_table_below_header(files: tuple[Path, ...], named_columns: Sequence[str]) -> CsvSample | None:
     """Return the rows below the first line of names in the first of some CSV files, or None if there are none.
+
+    A later line is the header if it has more of `named_columns`.
 
     Raises:
         SourceError: The file cannot be read.
@@ -62,7 +66,8 @@ def read_table_below_header(files: tuple[Path, ...]) -> CsvSample | None:
     layouts = {delimiter: _find_width(lines[:MAX_PREAMBLE_LINES], delimiter) for delimiter in CANDIDATE_DELIMITERS}
     delimiter = max(layouts, key=layouts.__getitem__)
     records = [record for record in _parse_records(lines, delimiter) if len(record) == layouts[delimiter][1]]
-    header = next(filter(_may_be_header, records[:MAX_PREAMBLE_LINES]), None)
+    candidates = filter(_may_be_header, records[:MAX_PREAMBLE_LINES])
+    header = max(candidates, key=lambda record: count_header_matches(record, named_columns), default=None)
     rows = () if header is None else tuple(row for row in records[records.index(header) :] if row != header)
     if header is None or not rows:
         return None

@@ -111,6 +111,7 @@ def detect_column_roles(
     *,
     chosen_value_columns: tuple[int, ...] = (),
     value_member_columns: tuple[int, ...] = (),
+    has_sensor_per_column: bool = False,
 ) -> ColumnRoles:
     """Guess which CSV columns hold measurements, units, the sensor and the observed property.
 
@@ -119,6 +120,7 @@ def detect_column_roles(
     `chosen_value_columns` are the columns that the user has chosen. They become measurement columns whatever they
     contain, in addition to the guessed ones. But if another column names the property, a single chosen column replaces
     the guess. `value_member_columns` are the columns whose JSON path ends with `value`, which their labels do not show.
+    With `has_sensor_per_column`, a row that names its property has a value for each sensor.
     """
     sensor_doubt = ""
     tags = _find_influxdb_tags(sheet) if sensor_columns is None else ()
@@ -142,11 +144,11 @@ def detect_column_roles(
     property_column = next(
         (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
     )
-    if len(chosen_value_columns) > 1:
+    if len(chosen_value_columns) > 1 and not has_sensor_per_column:
         property_column = None  # A row that names its property has only one value.
     empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
     mapped_values = values
-    if property_column is not None:
+    if property_column is not None and not has_sensor_per_column:
         mapped_values = chosen_value_columns or _guess_single_value_column(sheet, values, empty, value_member_columns)
     units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     if sensor_columns is None:

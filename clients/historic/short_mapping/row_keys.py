@@ -104,6 +104,7 @@ def _detect_corrected_roles(
         sensor_indexes,
         chosen_value_columns=tuple(sorted(set(sheet.find_columns(corrections.value_columns or ())))),
         value_member_columns=sheet.value_member_columns if isinstance(sheet, RecordSample) else (),
+        has_sensor_per_column=bool(corrections.sensor_per_column),
     )
 
 

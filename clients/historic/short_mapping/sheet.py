@@ -210,7 +210,7 @@ class CsvSample:
         return list(dict.fromkeys((*(row[index].strip() for row in self.all_rows), *self.late_cells.get(index, ()))))
 
 
-def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
+def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines: int | None = None) -> CsvSample:
     """Read the start of a CSV file, and detect its encoding, delimiter, header and data rows.
 
     Raises:
@@ -239,7 +239,7 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
             f"{path}: row {row} has a formula without a stored result: open the file in a spreadsheet program, "
             "and save it again"
         )
-    candidates = [_parse_with_delimiter(text, delimiter, encoding) for delimiter in CANDIDATE_DELIMITERS]
+    candidates = [_parse_with_delimiter(text, delimiter, encoding, named_columns) for delimiter in CANDIDATE_DELIMITERS]
     sheet = max(
         candidates,
         key=lambda candidate: (
@@ -248,7 +248,7 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
         ),
     )
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
-        sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding)
+        sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding, named_columns)
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
         raise SourceError(f"{path}: no table was found: no row has two numbers, or a time and a number")
     _check_for_second_table(text, sheet, path)
@@ -336,11 +336,11 @@ def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tupl
                 yield tuple(record)
 
 
-def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample:
+def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
     """Parse CSV text with one candidate delimiter, and find its header and data rows.
 
     The data rows are those with the most common number of cells, after short rows have been padded. The header is the
-    line above them with the most filled cells.
+    line above them with the most `named_columns`, or else with the most filled cells.
     """
     try:
         reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
@@ -379,7 +379,13 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
     if not header_candidates:
         names = tuple(f"column {index + 1}" for index in range(width))
         return CsvSample(delimiter, encoding, names, first_data_rows=rows, has_header=False)
-    header = _choose_header(header_candidates)
+    # The guess comes first, so that it wins a tie.
+    header = max(
+        [_choose_header(header_candidates), *same_width[:first_row]],
+        key=lambda record: count_header_matches(record, named_columns),
+    )
+    if header not in header_candidates:
+        header_candidates = same_width[:first_row]
     preamble = set(same_width[:first_row])  # Joined files repeat their headers.
     rows = tuple(row for row in rows if row not in preamble and row[0] != "#datatype")
     unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])

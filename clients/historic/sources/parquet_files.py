@@ -145,8 +145,10 @@ def _build_portable_schema(file: pq.ParquetFile) -> pa.Schema:
         type_ = field.type.value_type if pa.types.is_dictionary(field.type) else field.type
         if pa.types.is_timestamp(type_):
             type_ = pa.timestamp("us", "UTC" if type_.tz or path in instant_paths else None)
-        elif pa.types.is_time(type_) or pa.types.is_large_string(type_):
+        elif pa.types.is_time(type_) or pa.types.is_large_string(type_) or pa.types.is_string_view(type_):
             type_ = pa.string()
+        elif pa.types.is_large_binary(type_) or pa.types.is_binary_view(type_):
+            type_ = pa.binary()
         elif pa.types.is_duration(type_):
             type_ = pa.int64()
         elif pa.types.is_float16(type_):

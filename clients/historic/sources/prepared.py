@@ -19,9 +19,10 @@ from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
 
 from .csv_layout import ExpectedColumns, find_columns_used_by_mapping
+from .local_files import list_local_files
 from .parquet_files import ParquetSchema, is_parquet_file
 from .stacked_tables import join_tables
-from .unpacked import list_local_files, plan_copies, redirect_source, unpack_source
+from .unpacked import plan_copies, redirect_source, unpack_source
 
 
 @contextmanager

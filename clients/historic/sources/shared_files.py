@@ -31,6 +31,7 @@ from triplewire.clients.historic.spark.internals import has_jvm
 from .csv_layout import find_columns_used_by_mapping
 from .files import find_common_path_prefix, list_files, relative_file_path, to_spark_reader_paths
 from .prepared import prepare_local_sources
+from .spark_folders import list_data_files, load_columnar_files
 from .unpacked import has_packed_suffix, redirect_source
 
 _PARQUET_TYPE_ERROR_REGEX: Final = re.compile("PARQUET_TYPE_|CANNOT_MERGE_")
@@ -55,12 +56,11 @@ def prepare_sources(
             for source in originals
         )
         unpacked = stack.enter_context(prepare_local_sources(replace(mapping, sources=local_sources), for_spark=True))
-        copies = {
-            source.name: _share(spark, source, shared_folder, stack)
+        prepared = {
+            source.name: _share(spark, source, shared_folder, stack) if source.path != original.path else source
             for original, source in zip(originals, unpacked.sources, strict=True)
-            if source.path != original.path
         }
-        yield replace(mapping, sources=tuple(copies.get(source.name, source) for source in mapping.sources))
+        yield replace(mapping, sources=tuple(prepared.get(source.name, source) for source in mapping.sources))
 
 
 def has_local_executors(spark: SparkSession) -> bool:
@@ -85,7 +85,7 @@ def _needs_download(spark: SparkSession, mapping: MappingPlan, source: MappingSo
 
 def _has_unreadable_parquet_types(spark: SparkSession, path: str) -> bool:
     try:
-        _ = spark.read.parquet(path, mergeSchema=True).schema
+        _ = load_columnar_files(spark, "parquet", list(list_data_files(spark, path))).schema
     except (PySparkException, Py4JError) as error:
         return bool(_PARQUET_TYPE_ERROR_REGEX.search(str(error)))  # The reader reports any other error.
     return False
@@ -99,12 +99,9 @@ def _download(spark: SparkSession, source: MappingSource, stack: ExitStack) -> M
     base = find_common_path_prefix(spark, source.path)
     originals = {}
     for uri in uris:
-        *subfolders, name = relative_file_path(base, uri).split("/")
-        if source.format == "parquet":  # Spark skips the subfolders that are not partitions.
-            subfolders = [part for part in subfolders if "=" in part]
-        target = folder.joinpath(*subfolders, name)
+        target = folder / relative_file_path(base, uri)
         if target.exists():
-            raise SourceError(f"{source.name} has two files named {name}: import them separately")
+            raise SourceError(f"{source.name} has two files named {target.name}: import them separately")
         with translate_read_errors(f"{uri} can't be downloaded"):
             download_file(spark, uri, target)
         originals[target] = unquote(uri)

@@ -15,10 +15,16 @@ from triplewire.clients.historic.spark.failures import translate_read_errors
 
 from .csv_files import read_csv_table
 from .csv_layout import ExpectedColumns
-from .files import estimate_total_bytes
 from .items import read_events_table
 from .json_files import read_json_lines_table, read_json_table
 from .positions import select_with_positions
+from .spark_folders import (
+    SPARK_FILE_FORMATS,
+    add_partition_columns,
+    list_data_files,
+    load_columnar_files,
+    load_files_with_options,
+)
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
@@ -37,13 +43,13 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
     """Read Parquet or ORC files with the union of their columns. A row's line number is its number within its file.
 
     Raises:
-        SourceError: There are no files, or they have another format.
+        SourceError: There are no files, they have another format, or they belong to a table with a log.
     """
+    sizes = list_data_files(spark, source.path)
     with translate_read_errors(f"{source.path} can't be read as {source.format}"):
-        loaded = spark.read.format(source.format).load(source.path, mergeSchema=True)
-        files = loaded.inputFiles()
-    if not files or not loaded.columns:
-        raise SourceError(f"{source.path}: no files were found")
+        loaded = load_columnar_files(spark, source.format, list(sizes))
+        if not loaded.columns:
+            raise SourceError(f"{source.path}: the files have no columns")
     row = _build_row(loaded).alias(PARSED_ROW_COLUMN)
     if source.format == "parquet":
         frame = loaded.select(
@@ -54,14 +60,14 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
         )
     else:
         frame = select_with_positions(loaded, row)
-    rows = frame.withColumns(
+    rows = add_partition_columns(frame, source.path, list(sizes)).withColumns(
         {RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN), PARSE_ERROR_COLUMN: F.lit(None).cast("string")}
     )
     return SourceTable(
         source,
         rows,
         frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
-        estimated_bytes=estimate_total_bytes(spark, list(files)) * 3,
+        estimated_bytes=sum(sizes.values()) * 3,
     )
 
 
@@ -77,11 +83,12 @@ def read_spark_source_table(spark: SparkSession, source: MappingSource) -> Sourc
     defaults = {"preferTimestampNTZ": "true"} if source.format == "jdbc" else {}
     reader = spark.read.options(**defaults | dict(source.options))
     with translate_read_errors(f"{source.name} can't be read as {source.format}"):
-        frame = (
-            reader.table(source.path)
-            if source.format == "table"
-            else reader.format(source.format).load(source.path or None)
-        )
+        if source.format == "table":
+            frame = reader.table(source.path)
+        elif source.format in SPARK_FILE_FORMATS and source.path:
+            frame = load_files_with_options(spark, reader.format(source.format), source)
+        else:
+            frame = reader.format(source.format).load(source.path or None)
         return wrap_dataframe(frame, source)
 
 

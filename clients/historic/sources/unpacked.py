@@ -1,11 +1,11 @@
-"""Lists, opens and unpacks the local files of a source. No other module of the import detects how a file is packed.
+"""Opens and unpacks the local files of a source. No other module of the import detects how a file is packed.
 
 The packing is detected from a file's first bytes, because browsers unpack downloads without renaming them. There are
 two ways to read the content:
 
 - `open_source_file` decompresses gzip, bzip2 and xz while the caller reads. Spark does the same for gzip and bzip2,
   but trusts the suffix.
-- `unpack_source` writes everything else into a temporary folder: the members of zip archives, the first sheet of each
+- `unpack_source` writes everything else into a temporary folder: the members of zip archives, the chosen sheets of each
   workbook as CSV, and compressed files that the reader cannot handle. A source has one path, so its other files are
   copied there too. A source without such files is read in place.
 
@@ -15,10 +15,8 @@ the originals.
 
 from __future__ import annotations
 
-import glob
 import io
 import os
-import re
 import shutil
 import tempfile
 import zlib
@@ -44,18 +42,21 @@ from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import MappingSource
 
-from .spreadsheets import SPREADSHEET_SUFFIXES, write_sheet_as_csv
+from .lake_tables import has_local_match, refuse_archived_lake_tables, refuse_lake_tables
+from .local_files import LocalListing, is_hidden_name, is_housekeeping_name, list_local_files
+from .partitions import COLUMNAR_FORMATS, Partitions, is_partition_name
+from .spreadsheets import SPREADSHEET_SUFFIXES, UNREADABLE_WORKBOOK_ADVICE, describe_unread_sheets, open_workbook
 
 _ARCHIVE_SUFFIXES: Final = (".zip", *SPREADSHEET_SUFFIXES)
 _COMPRESSION_SUFFIXES: Final = (".gz", ".bz2", ".xz")
 _SUFFIXES_FOR_BOTH_ENGINES: Final = (".gz", ".bz2")
 SUFFIXES_ONLY_FOR_SPARK: Final = (".zst", ".lz4", ".snappy", ".deflate")
 SUFFIXES_READ_BY_SPARK: Final = _SUFFIXES_FOR_BOTH_ENGINES + SUFFIXES_ONLY_FOR_SPARK
-_COLUMNAR_FORMATS: Final = ("parquet", "orc")
 _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
 _EXCEL_LOCK_FILE_PREFIX: Final = "~$"
 _MAGIC_BYTES: Final = 16
 _GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
+_MAX_LISTED_NAMES: Final = 5
 _MAX_ARCHIVE_DEPTH: Final = 4
 # zipfile raises a RuntimeError for an encrypted member and for an unknown compression.
 _UNPACKING_ERRORS: Final = (UnreadableFile, BadZipFile, EOFError, zlib.error, OSError, RuntimeError)
@@ -69,31 +70,7 @@ class _Content:
     original: str
     copy_path: PurePath
     is_workbook: bool = False
-
-
-def list_local_files(path: str) -> list[Path]:
-    """Return the non-empty files at a path, which is a file, a folder, a glob, or alternatives in braces."""
-    files: list[Path] = []
-    for pattern in path[1:-1].split(",") if re.fullmatch(r"\{[^{}]*\}", path) else [path]:
-        local = to_local_path(pattern)
-        matches = [local] if local.exists() else map(Path, sorted(glob.glob(str(local))))  # noqa: PTH207 - absolute
-        for match in matches:
-            if match.is_dir():
-                files += list_visible_files(match)
-            elif match.stat().st_size and (match == local or not match.name.startswith("_")):
-                files.append(match)
-    return files
-
-
-def list_visible_files(folder: Path) -> list[Path]:
-    """Return the non-empty files that Spark reads in a folder."""
-    return [
-        file
-        for file in sorted(folder.rglob("*"))
-        if file.is_file()
-        and file.stat().st_size
-        and not any(name.startswith((".", "_")) for name in file.relative_to(folder).parts)
-    ]
+    is_hidden: bool = False
 
 
 def remove_compression_suffix(name: str) -> str:
@@ -126,6 +103,8 @@ def read_content_heads(path: Path, max_count: int, size: int) -> list[tuple[str,
         for file in list_local_files(str(path)):
             with closing(_read_contents(file, str(file), PurePath(file.name))) as contents:
                 for content in contents:
+                    if content.is_hidden:
+                        continue
                     head = b"" if content.is_workbook else _open_decompressed(content.stream).read(size)
                     heads.append((remove_compression_suffix(content.copy_path.name), head))
                     if len(heads) == max_count:
@@ -192,13 +171,15 @@ def decode_content(content: io.BufferedReader, encoding: str, errors: str) -> io
 
 
 @contextmanager
-def open_unpacked_files(path: Path, format_: str) -> Iterator[tuple[MappingSource, tuple[Path, ...]]]:
+def open_unpacked_files(
+    path: Path, format_: str, sheets: tuple[str, ...] = ()
+) -> Iterator[tuple[MappingSource, tuple[Path, ...]]]:
     """Unpack a file, a folder or a glob for a draft, and yield the source and its files.
 
     Raises:
         SourceError: There is no file with content, or a file cannot be unpacked.
     """
-    with unpack_source(MappingSource(path.name, str(path), format_)) as source:
+    with unpack_source(MappingSource(path.name, str(path), format_, sheets=sheets)) as source:
         files = tuple(list_local_files(source.path))
         if not files:
             raise SourceError(f"{path}: the source is empty: there is no file or sheet with content")
@@ -210,14 +191,18 @@ def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator
     """Yield a source whose files `open_source_file` can read, or Spark if `for_spark` is set.
 
     The copies are deleted when the block exits. An error that the block raises names the user's files in place of the
-    copies.
+    copies. The source's `notes` name the files and sheets that are not read.
 
     Raises:
-        SourceError: A file cannot be unpacked.
+        SourceError: A file cannot be listed or unpacked, or belongs to a Delta, Iceberg or Hudi table.
     """
-    files = _list_unpackable_files(source)
+    listing = _list_unpackable_files(source)
+    files = listing.files
+    skipped = list(map(str, listing.skipped))
+    if files != [to_local_path(source.path)]:
+        refuse_lake_tables(map(_normalize_path, files), has_local_match)
     if not any(_needs_unpacking(file, source, for_spark=for_spark) for file in files):
-        yield source
+        yield _add_folder_notes(source, files, skipped)
         return
     with tempfile.TemporaryDirectory(prefix="triplewire-") as folder_name:
         folder = Path(folder_name)
@@ -225,17 +210,42 @@ def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator
         workbooks = set()
         for file, copy_path in plan_copies(source, files).items():
             original = source.origins.find_original(file)
-            # Spark skips subfolders of these formats. The IRIs of blank nodes depend on the paths of RDF files.
-            is_flat = len(files) == 1 or source.format in _COLUMNAR_FORMATS
+            # An archive's name must not become a partition. The IRIs of blank nodes depend on the paths of RDF files.
+            is_flat = len(files) == 1 or source.format in COLUMNAR_FORMATS
             for content in _read_contents(file, original, copy_path, is_flat=is_flat):
+                if content.is_hidden:
+                    skipped.append(content.original)
+                    continue
                 with _translate_errors(content.original):
                     target = _write_copy(content, source, folder, for_spark=for_spark)
                 originals[target] = content.original
                 if content.is_workbook:
                     workbooks.add(target)
-        source = redirect_source(source, folder, originals)
+        source = _add_folder_notes(redirect_source(source, folder, originals), list(originals), skipped)
+        if workbooks:
+            with source.origins.restore_names_in_errors():
+                source = _convert_workbooks(source, workbooks, originals)
         with source.origins.restore_names_in_errors():
-            yield _convert_workbooks(source, workbooks, originals.keys() - workbooks) if workbooks else source
+            try:
+                yield source
+            except SourceError as error:  # The missing table or column may be on another sheet.
+                error.args = ("; ".join([str(error), *source.notes[:_MAX_LISTED_NAMES]]),)
+                raise
+
+
+def _add_folder_notes(source: MappingSource, files: Sequence[Path], skipped: Sequence[str]) -> MappingSource:
+    notes = list(source.notes)
+    if skipped:
+        names = ", ".join(skipped[:_MAX_LISTED_NAMES])
+        if len(skipped) > _MAX_LISTED_NAMES:
+            names += f" and {len(skipped) - _MAX_LISTED_NAMES} more"
+        notes.append(f"not read, because a name that starts with _ is hidden: {names}")
+    if source.format in ("csv", "json", "jsonl") and (columns := Partitions(source.path, files).types):
+        notes.append(
+            f"{source.name}: the names of folders state {', '.join(columns)}, but give CSV and JSON files no columns: "
+            "if the rows lack these values, use Spark's reader by setting `options`"
+        )
+    return replace(source, notes=tuple(notes))
 
 
 def redirect_source(source: MappingSource, folder: Path, originals: Mapping[Path, str]) -> MappingSource:
@@ -246,18 +256,17 @@ def redirect_source(source: MappingSource, folder: Path, originals: Mapping[Path
 
 
 def plan_copies(source: MappingSource, files: Sequence[Path]) -> dict[Path, PurePath]:
-    """Return for each file of a source the relative path of a copy, in the same subfolders as far as Spark allows."""
+    """Return for each file of a source the relative path of a copy, in the same subfolders and partitions."""
     path = to_local_path(source.path)
     root = (
         path.absolute() if path.is_dir() else Path(os.path.commonpath([_normalize_path(file).parent for file in files]))
     )
+    # All matches of a glob can be in one partition.
+    common_partitions = Partitions(source.path, ()).list_names(root) if source.format in COLUMNAR_FORMATS else []
     copy_paths = {}
     for file in files:
         *subfolders, name = (file.absolute() if path.is_dir() else _normalize_path(file)).relative_to(root).parts
-        # The matches of a glob can be in different folders, which Spark would take for partitions or skip.
-        if source.format in _COLUMNAR_FORMATS and not path.is_dir() and not all("=" in part for part in subfolders):
-            subfolders = []
-        copy_paths[file] = PurePath(*map(_make_visible, subfolders), name)
+        copy_paths[file] = PurePath(*common_partitions, *map(_make_visible, subfolders), name)
     return copy_paths
 
 
@@ -282,7 +291,9 @@ def _expand_archives(content: _Content, depth: int, *, is_flat: bool) -> Iterato
         return
     if depth == _MAX_ARCHIVE_DEPTH:
         raise SourceError(f"{content.original} is nested in {depth} archives: unpack the outer ones first")
-    with _translate_errors(content.original), ExitStack() as stack:
+    is_named_as_workbook = content.copy_path.suffix.lower() in SPREADSHEET_SUFFIXES
+    advice = f"; {UNREADABLE_WORKBOOK_ADVICE}" if is_named_as_workbook else ""
+    with _translate_errors(content.original, advice), ExitStack() as stack:
         if depth:  # An archive is read out of order, and each seek in a member would decompress it again.
             spooled = stack.enter_context(tempfile.TemporaryFile(buffering=0))
             shutil.copyfileobj(content.stream, spooled)
@@ -295,28 +306,30 @@ def _expand_archives(content: _Content, depth: int, *, is_flat: bool) -> Iterato
         folder = (
             content.copy_path.parent if is_flat else content.copy_path.with_name(_make_visible(content.copy_path.name))
         )
-        names = set()
-        for number, member in enumerate(archive.infolist()):
-            name = PurePath(member.filename).name
-            if member.is_dir() or name[:1] in ("", ".", "_") or "__MACOSX" in member.filename:
+        paths = [PurePath("/", name) for name in archive.namelist()]
+        refuse_archived_lake_tables(paths, content.original)
+        for member, path in zip(archive.infolist(), paths, strict=True):
+            if not member.file_size or any(is_housekeeping_name(name) for name in path.parts if name != ".."):
                 continue
-            if name in names:  # The folders of an archive are flattened.
-                name = f"{number}-{name}"
-            names.add(name)
-            if member.file_size:
-                with cast("io.BufferedReader", archive.open(member)) as stream:
-                    inner = _Content(stream, f"{content.original}/{member.filename}", folder / name)
+            # Only partitions are kept as folders. On Windows, a name with a drive would lead out of the folder.
+            partitions = [name for name in path.parent.parts if is_partition_name(name) and not PurePath(name).drive]
+            copy_path = folder.joinpath(*partitions, path.name)
+            with cast("io.BufferedReader", archive.open(member)) as stream:
+                inner = _Content(stream, f"{content.original}/{member.filename}", copy_path)
+                if not path.name or is_hidden_name(path.name):
+                    yield replace(inner, is_hidden=True)
+                else:
                     yield from _expand_archives(inner, depth + 1, is_flat=is_flat)
 
 
-def _list_unpackable_files(source: MappingSource) -> list[Path]:
+def _list_unpackable_files(source: MappingSource) -> LocalListing:
     if not is_local_path(source.path):
-        return []
+        return LocalListing()
     if source.uses_spark_reader or source.format == "journal":
         # The path may name a table, or a folder whose layout only the reader knows.
         path = to_local_path(source.path)
-        return [path] if has_packed_suffix(path.name) and path.is_file() else []
-    return list_local_files(source.path)
+        return LocalListing([path] if has_packed_suffix(path.name) and path.is_file() else [])
+    return LocalListing.read(source.path)
 
 
 def _needs_unpacking(file: Path, source: MappingSource, *, for_spark: bool) -> bool:
@@ -328,7 +341,7 @@ def _needs_unpacking(file: Path, source: MappingSource, *, for_spark: bool) -> b
 def _needs_decompression(name: str, magic: bytes, source: MappingSource, *, for_spark: bool) -> bool:
     """Return whether the reader would fail on a file as it is stored and named."""
     compression = detect_compression(magic)
-    if source.format in _COLUMNAR_FORMATS:
+    if source.format in COLUMNAR_FORMATS:
         return bool(compression)  # Writers also name a file .gz if only its columns are compressed.
     if not for_spark:
         return False
@@ -359,34 +372,44 @@ def _write_copy(content: _Content, source: MappingSource, folder: Path, *, for_s
     if name != _make_visible(name):
         raise SourceError(f"{content.original}: a name that starts with {name[0]!r} is hidden: rename the file")
     target = folder / content.copy_path.with_name(name)
-    if target.exists() and source.format in _COLUMNAR_FORMATS:
-        raise SourceError(f"{source.name} has two files named {name}: import them separately")
     numbers = count(2)
     while target.exists():  # `may.csv` and `may.xlsx` must both keep their `$file`.
-        target = folder / content.copy_path.parent / f"{name}-{next(numbers)}" / name
+        target = folder / content.copy_path.parent / f"{name.replace('=', '-').lstrip('_')}-{next(numbers)}" / name
     target.parent.mkdir(parents=True, exist_ok=True)
     with target.open("wb") as copy:
         shutil.copyfileobj(stream, copy)
     return target
 
 
-def _convert_workbooks(source: MappingSource, workbooks: set[Path], other_files: set[Path]) -> MappingSource:
+def _convert_workbooks(source: MappingSource, workbooks: set[Path], originals: Mapping[Path, str]) -> MappingSource:
     """Replace the copies of workbooks with CSV, and return the source with a dialect that fits all its files."""
+    other_files = originals.keys() - workbooks
     if not other_files:
         source = replace(source, format="csv", delimiter=",", quote='"', encoding="UTF-8", multiline=True)
     elif source.format != "csv":
         raise SourceError(f"{min(workbooks)} is a workbook, but the other files are read as {source.format}")
     delimiter = source.delimiter if len(source.delimiter) == 1 else ","
     is_multiline = source.multiline
+    new_originals = {file: originals[file] for file in other_files}
+    unread_sheets = {}
     for file in sorted(workbooks):
-        with _translate_errors(str(file)):
-            workbook = io.BytesIO(file.read_bytes())
-            with file.open("w", encoding="utf-8", newline="") as table:
-                is_multiline |= write_sheet_as_csv(workbook, str(file), table, delimiter, source.quote or '"')
+        with _translate_errors(str(file)), open_workbook(file.read_bytes(), str(file)) as workbook:
+            file.unlink()
+            titles = workbook.choose_sheets(source.sheets)
+            unread_sheets[originals[file]] = tuple(title for title in workbook.filled_sheets if title not in titles)
+            for number, title in enumerate(titles):
+                # A folder for each sheet keeps the order of the sheets, and the workbook's `$file`.
+                target = file / f"{number:05}" / file.name if source.sheets else file
+                target.parent.mkdir(parents=True, exist_ok=True)
+                new_originals[target] = f"{originals[file]}/{title}" if source.sheets else originals[file]
+                with target.open("w", encoding="utf-8", newline="") as table:
+                    is_multiline |= workbook.write_sheet_as_csv(title, table, delimiter, source.quote or '"')
     if source.encoding.upper().replace("-", "") != "UTF8":  # That encoding may lack characters of the workbooks.
         for file in sorted(other_files):
             _convert_to_utf_8(file, source.encoding)
-    return replace(source, encoding="UTF-8", multiline=is_multiline)
+    source = redirect_source(source, Path(source.path), new_originals)
+    notes = (*source.notes, *describe_unread_sheets(unread_sheets))
+    return replace(source, encoding="UTF-8", multiline=is_multiline, notes=notes)
 
 
 def _convert_to_utf_8(file: Path, encoding: str) -> None:
@@ -409,12 +432,12 @@ def _normalize_path(file: Path) -> Path:
 
 def _make_visible(name: str) -> str:
     """Return a name that Spark does not skip."""
-    return f"x{name}" if name.startswith((".", "_")) else name
+    return f"x{name}" if is_hidden_name(name) else name
 
 
 @contextmanager
-def _translate_errors(name: str) -> Iterator[None]:
+def _translate_errors(name: str, advice: str = "") -> Iterator[None]:
     try:
         yield
     except _UNPACKING_ERRORS as error:
-        raise SourceError(f"{name} can't be unpacked: {error}") from error
+        raise SourceError(f"{name} can't be unpacked: {error}{advice}") from error

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support import preloaded
+from support.spreadsheets import write_sheets
 
 from triplewire.clients import SparqlClient, cli
 
@@ -51,6 +52,14 @@ def draft_on_terminal(answers, *options, file="lab.csv"):
 def summarize(text):
     mapping = tomllib.loads(text)
     return mapping["time"].get("zone"), mapping["sensor"], [table["value"] for table in mapping["observation"]]
+
+
+def test_sheet_and_sensor_per_column_are_not_asked_again():
+    write_sheets("lab.xlsx", {"About": [["A lab"]], "Data": [line.split(",") for line in READINGS.splitlines()]})
+    options = ["--sheet", "Data", "--sensor-per-column", "level", "--zone", "UTC", "--column", "rh"]
+    mapping = tomllib.loads(draft_on_terminal([], *options, file="lab.xlsx"))
+    assert mapping["source"]["sheet"] == "Data"
+    assert mapping["observation"] == [{"sensor": "sensor/rh", "property": "level", "value": "rh"}]
 
 
 def test_bad_answers_are_asked_again():

@@ -11,10 +11,9 @@ import pytest
 from support.drafts import list_readings
 from support.mapping_files import form
 
-from triplewire.clients.historic.errors import SourceError, SparkRequired
+from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import preview_files
-from triplewire.clients.historic.plan import override_source_paths
 
 pa = pytest.importorskip("pyarrow")
 pq = pytest.importorskip("pyarrow.parquet")
@@ -65,14 +64,6 @@ def test_damaged_file_missing_column_and_missing_library_are_errors(tmp_path, mo
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     with pytest.raises(SourceError, match=r"triplewire\[parquet\]"):
         preview_files(write_mapping(tmp_path, path.name))
-
-
-@pytest.mark.parametrize(("folder", "path"), [("in/2024", "in"), ("in/year=2024", "i*")])
-def test_other_subfolders_and_partitions_below_a_glob_need_spark(tmp_path, folder, path):
-    (tmp_path / folder).mkdir(parents=True)
-    pq.write_table(pa.table({"t": TIMES["date"][0], "v": [7]}), tmp_path / folder / "a.parquet")
-    with pytest.raises(SparkRequired):
-        preview_files(override_source_paths(write_mapping(tmp_path, "in"), {"in": str(tmp_path / path)}))
 
 
 @pytest.mark.parametrize("time_kind", ["instant", "clock", "int96"])

@@ -65,7 +65,7 @@ def test_mapping_an_array_column_to_a_literal_rejects_the_row(spark, tmp_path):
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
 def test_missing_or_wrongly_formatted_file_raises_source_error(spark, tmp_path, format_):
-    with pytest.raises(SourceError, match="none can't be read as"):
+    with pytest.raises(SourceError, match="none"):
         open_source_table(spark, MappingSource("s", str(tmp_path / "none"), format_))
     (tmp_path / "empty").mkdir()
     with pytest.raises(SourceError, match="empty"):

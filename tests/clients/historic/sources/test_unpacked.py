@@ -63,7 +63,9 @@ def read_unpacked_files(path):
     """Unpack a source for Spark, and return the texts of the copies by name and the source's delimiter."""
     with unpack_source(MappingSource("s", str(path), "csv", delimiter=";"), for_spark=True) as source:
         folder = Path(source.path)
-        result = {file.name: file.read_text(encoding="utf-8") for file in folder.iterdir()} if folder.is_dir() else {}
+        result = {
+            str(file.relative_to(folder)): file.read_text("utf-8") for file in folder.rglob("*") if file.is_file()
+        }
         return result, source.delimiter
 
 
