@@ -12,7 +12,7 @@ from browser.actions import choose_file, click_button, result_cells, row_count, 
 from playwright.sync_api import expect
 from pyoxigraph import RdfFormat, Store
 from support.spark import shared_session
-from support.spreadsheets import write_spreadsheet
+from support.spreadsheets import write_sheets, write_spreadsheet
 
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.mappings import read_mapping
@@ -70,6 +70,25 @@ def test_import_creates_observations_and_skips_invalid_rows(page, encoding):
     assert dict(parse_qsl(page.url.partition("?")[2])).items() >= {"view": "chart", "live": "1"}.items()
     select_view(page, "Table")
     expect(result_cells(page).filter(has_text="27.5")).to_have_count(2)
+
+
+def test_all_sheets_are_imported_with_a_sensor_for_each_column(page, tmp_path):
+    months = {
+        f"M{month}": [
+            ["time", "north", "south"],
+            [f"2026-0{month}-01 10:00", 1.5, 2.5],
+            [f"2026-0{month}-01 11:00", 3.5, 4.5],
+        ]
+        for month in (1, 2)
+    }
+    write_sheets(tmp_path / "air.xlsx", months)
+    form = open_file(page, "air.xlsx", (tmp_path / "air.xlsx").read_bytes())
+    form.get_by_label("Sheet").select_option("*")
+    expect(form).to_contain_text("Import 8 readings")
+    enter(form, "Each column is a sensor of", "PM10")
+    expect(first_reading(form)).to_have_text(["north", "PM10", "2026-01-01T10:00:00Z", "1.5", ""])
+    click_button(form, "Import 8 readings")
+    expect(form.locator("output")).to_contain_text("8 readings imported")
 
 
 def test_corrected_import_gives_the_same_quads_as_spark_with_the_saved_mapping(

@@ -48,6 +48,7 @@ export class TableImport {
     this.controls = el(
       "div",
       { class: "import-settings" },
+      preview.sheets.length > 1 && this.createSheetField(preview.sheets),
       field("The file has", this.kindDropdown),
       this.settingsForm,
     );
@@ -72,8 +73,18 @@ export class TableImport {
     this.showPreview(preview);
   }
 
+  createSheetField(sheets) {
+    const choices = [["", "The first visible sheet"], ["*", "All visible sheets"], ...sheets.map(name => [name, name])];
+    const change = () => {
+      this.corrections = { zone: this.corrections.zone }; // another sheet may have other columns
+      this.correct({ sheets: select.value ? [select.value] : [] });
+    };
+    const select = dropdown(choices, "", { on: { change } });
+    return field("Sheet", select);
+  }
+
   changeKind() {
-    this.corrections = {};
+    this.corrections = { sheets: this.corrections.sheets };
     this.correct({ kind: this.kindDropdown.value });
   }
 
@@ -100,6 +111,7 @@ export class TableImport {
     const isRegister = preview.kind === "register";
     const createForm = isRegister ? createRegisterForm : createSettingsForm;
     this.corrections.kind = preview.kind; // a corrected column must not change the kind
+    this.kindDropdown.value = preview.kind;
     this.replaceSettingsForm(createForm(preview.settings, this.corrections, changes => this.correct(changes)));
     const advice = `This file has too many values for the page. ${LIMITS} Save the mapping in the file's folder, and run this command there.`;
     this.result.replaceChildren(

@@ -78,6 +78,13 @@ export function createZoneField(settings, correct) {
 }
 
 function createSensorFields(settings, correct) {
+  const quantityField = field(
+    "Each column is a sensor of",
+    textInput("quantity", settings.sensor_per_column, quantity => correct({ sensor_per_column: quantity }), {
+      placeholder: "A quantity, such as PM10",
+    }),
+  );
+  if (settings.sensor_per_column) return [quantityField];
   const columns = settings.sensor_columns;
   const [first, others] = [columns.slice(0, 1), columns.slice(1)];
   const setColumns = chosen => correct({ sensor_columns: [...new Set(chosen)] });
@@ -94,6 +101,7 @@ function createSensorFields(settings, correct) {
           "Sensor name",
           textInput("sensor name", decodeURIComponent(settings.sensor_name), name => correct({ sensor_name: name })),
         ),
+    columns.length === 0 && settings.value_columns.length > 1 && quantityField,
   ];
 }
 
