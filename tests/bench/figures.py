@@ -21,7 +21,7 @@ BENCHMARKS = {
     "readings": ("test_readings.py", "", {}),
     "input-on-kafka": ("test_input_on_kafka.py", "", {}),
     "tutorial": ("test_tutorial_reading.py", "", {}),
-    "alarms": ("test_alarms.py", "", {}),
+    "site": ("test_site.py", "", {}),
     "reload": ("test_reload.py", "", {}),
     "latency": ("test_round_trip.py", "latency and 0", {}),
     "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),

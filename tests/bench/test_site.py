@@ -1,0 +1,144 @@
+"""The CPU time of a reading on the guide's site: MQTT, a journal, a history, two alarm rules, a pager and four tiles.
+
+All brokers, and the floor (`floor_program.py`), get the same messages at the same time.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, closing
+from datetime import UTC, datetime
+from itertools import product
+from pathlib import Path
+
+import pytest
+from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
+from support.benchmarks import BenchmarkTable
+from support.waiting import wait_until
+from support.webhooks import WebhookServer
+
+SENSORS = 2000
+SETTINGS = '''
+[sparql.prefixes]
+ex = "http://example.org/"
+tw = "urn:triplewire:"
+
+[inputs.sensors]
+each = "$body"
+update = """
+DELETE { ?sensor ex:value ?old ; ex:time ?then } INSERT { ?sensor ex:value ?value ; ex:time ?time }
+WHERE { OPTIONAL { ?sensor ex:value ?old } OPTIONAL { ?sensor ex:time ?then } }"""
+types = {sensor = "ex:s{}", value = "xsd:decimal", time = "xsd:dateTime"}
+newest_by = "time"
+
+[history.readings]
+query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time }"
+key = "sensor"
+value = "value"
+time = "time"
+
+[alarms.too_high]
+query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time ; ex:limit ?limit }"
+key = "sensor"
+when = "?value > ?limit"
+until = "?value <= ?limit - 2"
+for = "3s"
+time = "time"
+value = "value"
+
+[alarms.silent]
+query = "SELECT * { ?sensor ex:time ?time }"
+key = "sensor"
+when = '?time < NOW() - "PT1H"^^xsd:duration'
+
+[outputs.pager]
+query = "SELECT * { ?sensor tw:openAlarm ?alarm . ?alarm tw:rule ?rule }"
+body = '{"text": "${rule|localname}: ${sensor|localname}"}'
+'''
+RECENT = "ex:time ?time FILTER(?time > NOW() - 'P1D'^^xsd:duration)"
+TILES = [
+    "SELECT (COUNT(*) AS ?alarms) { ?sensor tw:openAlarm ?alarm }",
+    f"SELECT (COUNT(*) AS ?sensors) {{ ?sensor {RECENT} }}",
+    f"SELECT * {{ ?sensor ex:place ?place ; ex:value ?value ; {RECENT} }}",
+    f"SELECT ?sensor ?value {{ ?sensor ex:value ?value ; {RECENT} }} ORDER BY DESC(?value) LIMIT 5",
+]
+HOT_SENSORS = range(7, SENSORS, 500)
+# The number of messages, the readings in each, and the seconds between messages.
+PHASES = {
+    "first readings": (SENSORS, 1, 0),
+    "a backlog": (2 * SENSORS, 1, 0),
+    "100 a second": (1500, 1, 0.01),
+    "uploads of 12": (250, 12, 0),
+}
+
+
+def start_site(stack, name, executable, arguments):
+    broker = stack.enter_context(closing(MeasuredBroker(name, executable, arguments)))
+    limits = "".join(f"ex:s{number} ex:limit 30 . " for number in range(SENSORS))
+    places = "".join(f"ex:s{number} ex:place 'POINT(10 59.{number})' . " for number in range(0, SENSORS, 4))
+    broker.update(f"INSERT DATA {{ {limits} {places} }}")
+    dashboard = stack.enter_context(closing(broker.connect_subscriber()))
+    for query in TILES:
+        dashboard.subscribe(query)
+    return broker
+
+
+def send_messages(publisher, rng, count, size, interval_s):
+    started_at = time.monotonic()
+    for number in range(count):
+        time.sleep(max(started_at + number * interval_s - time.monotonic(), 0))
+        sensor = number % SENSORS
+        base = 35 if sensor in HOT_SENSORS else 15 + sensor % 100 / 10
+        readings = [
+            {"sensor": sensor, "value": round(base + rng.random(), 2), "time": datetime.now(UTC).isoformat()}
+            for _ in range(size)
+        ]
+        publisher.publish("readings", json.dumps(readings), qos=1)
+    publisher.publish("readings", "[]", qos=1)
+
+
+@pytest.mark.timeout(900)
+def test_reports_cpu_time_of_a_reading(tmp_path, mosquitto):
+    (tmp_path / "broker.toml").write_text(SETTINGS)
+    with ExitStack() as stack:
+        pager = WebhookServer().start()
+        stack.callback(pager.stop)
+        brokers = []
+        for (build, executable), batch in product(list_executables().items(), [1, 200]):
+            arguments = [
+                f"--config={tmp_path}/broker.toml",
+                f"--data={tmp_path}/{build}{batch}",
+                f"--set=inputs.sensors.url=mqtt://127.0.0.1:{mosquitto.port}/readings",
+                f"--set=inputs.sensors.batch={batch}",
+                f"--set=outputs.pager.url={pager.url}",
+            ]
+            brokers.append(start_site(stack, f"{build}, batch {batch}", executable, arguments))
+        command = [sys.executable, Path(__file__).with_name("floor_program.py"), str(mosquitto.port), tmp_path / "db"]
+        floor = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
+        stack.callback(floor.kill)
+        publisher = stack.enter_context(connect_publisher(mosquitto.port))
+        wait_until(lambda: mosquitto.log.read_text().count("SUBACK") == len(brokers) + 1)
+
+        table = BenchmarkTable("CPU ms for each reading", "arrival", *(broker.name for broker in brokers), "floor")
+        message_count, before_ms = 0, []
+        for phase, (count, size, interval_s) in PHASES.items():
+            send_messages(publisher, random.Random(phase), count, size, interval_s)
+            message_count += count + 1
+            after_ms = []
+            for broker in brokers:
+                broker.wait_for_messages(message_count)
+                broker.get("/history/readings?limit=1")  # waits until the history has the points
+                after_ms.append(broker.read_cpu_ms_when_idle())
+            after_ms.append(float(floor.stdout.readline()))
+            if before_ms:  # the first phase warms up
+                table.add(phase, *((new - old) / count / size for old, new in zip(before_ms, after_ms, strict=True)))
+            before_ms = after_ms
+        for broker in brokers:
+            health = json.loads(broker.get("/health"))
+            assert health["history"]["recorded"] == sum(count * size for count, size, _ in PHASES.values())
+            assert health["outputs"]["sent"] == len(HOT_SENSORS)
+    table.print()
