@@ -69,7 +69,7 @@ class Editing:
         """Apply the edit of a record with the time `time_ms`, and return its counts.
 
         If the edit is invalid, or undoes an unknown edit, change nothing and return the error instead of raising it. A
-        dry run returns the counts, and is then rolled back.
+        dry run of a deletion only counts. Any other dry run is applied, and then rolled back.
         """
         execute = self.database.execute
         row = execute("SELECT number, counts FROM edits WHERE id = ?", (edit.id,)).fetchone()
@@ -79,7 +79,10 @@ class Editing:
         execute("SAVEPOINT edit")
         outcome: EditOutcome
         try:
-            outcome = self._apply_and_list(edit, time_ms, row)
+            if is_dry_run and edit.kind is EditKind.DELETE:
+                outcome = self._count_deletion(json.loads(edit.arguments))
+            else:
+                outcome = self._apply_and_list(edit, time_ms, row)
         except NotFound as error:
             outcome = error
         except _INVALID_ARGUMENT_ERRORS as error:  # to fail would stop the recording for ever
@@ -122,18 +125,32 @@ class Editing:
         point = self._find_present_point(series)
         return MAX_TIME_US if point is None else point[0]
 
-    def _delete(self, number: int, arguments: dict[str, Any]) -> dict[str, int]:
+    def _select_for_deletion(self, arguments: dict[str, Any]) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
+        """Yield for each series the parameters of `_TO_DELETE` for the points to delete, and for those to keep."""
         execute, keys = self.database.execute, arguments["keys"]
         all_series = (
             [row[0] for row in execute("SELECT id FROM series")] if keys is None else map(self.series.find, keys)
         )
-        deleted_count = kept_count = 0
-        for series in filter(None, all_series):
+        for series in filter(None, dict.fromkeys(all_series)):
             end_us = self._find_editable_end(series)
-            selection = arguments | {"series": series, "edit": number}
-            kept_selection = selection | {"from": max(end_us, arguments["from"])}
-            kept_count += execute(f"SELECT count(*) {_TO_DELETE}", kept_selection).fetchone()[0]
-            selection["to"] = min(end_us, arguments["to"])
+            selection = arguments | {"series": series}
+            yield selection | {"to": min(end_us, arguments["to"])}, selection | {"from": max(end_us, arguments["from"])}
+
+    def _count_points(self, selection: dict[str, Any]) -> int:
+        return int(self.database.execute(f"SELECT count(*) {_TO_DELETE}", selection).fetchone()[0])
+
+    def _count_deletion(self, arguments: dict[str, Any]) -> dict[str, int]:
+        counts = {"deleted": 0, "kept": 0}
+        for selection, kept_selection in self._select_for_deletion(arguments):
+            counts["deleted"] += self._count_points(selection)
+            counts["kept"] += self._count_points(kept_selection)
+        return counts
+
+    def _delete(self, number: int, arguments: dict[str, Any]) -> dict[str, int]:
+        execute = self.database.execute
+        deleted_count = kept_count = 0
+        for selection, kept_selection in self._select_for_deletion(arguments | {"edit": number}):
+            kept_count += self._count_points(kept_selection)
             execute(f"INSERT INTO edited_points SELECT :edit, * {_TO_DELETE}", selection)
             deleted_count += execute(f"DELETE {_TO_DELETE}", selection).rowcount
         return {"deleted": deleted_count, "kept": kept_count}
