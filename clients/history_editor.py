@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Protocol, TypeVar, Unpack
 
 from triplewire.clients.protocol.flows import HttpFlow
@@ -71,6 +72,15 @@ class HistoryEditor:
     def edits(self) -> list[HistoryEdit]:
         """Return the edits that can be undone, newest first."""
         return self._run(HistoryEditFlows.list_edits)
+
+    def iter_edits(self) -> Iterator[HistoryEdit]:
+        """Yield the same edits as `edits`, but fetch one page at a time. Do not undo edits during the iteration."""
+        before = None
+        while True:
+            page, before = self._run(partial(HistoryEditFlows.fetch_edit_page, before=before))
+            yield from page
+            if before is None:
+                return
 
     def undo(self, edit: str) -> int:
         """Take back the edit with this ID, and return the number of restored or removed points.

@@ -9,6 +9,7 @@ import functools
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields
+from itertools import islice
 from typing import Any, TypeVar, cast
 
 import click
@@ -77,9 +78,10 @@ class EditOptions:
         elif self.rename_to is not None:
             self._rename(editor, name, reading_options["key"])
         elif self.edits:
-            rows = [(e.edit, e.kind, to_lexical_form(e.time, None)[0], str(e.points)) for e in editor.edits()]
+            rows = [(e.edit, e.kind, to_lexical_form(e.time, None)[0], str(e.points)) for e in editor.iter_edits()]
             print_table(("edit", "kind", "time", "points"), rows)
-        backfills = {entry.edit for entry in editor.edits() if entry.kind == "backfill"} if self.undo else set()
+        entries = islice((entry for entry in editor.iter_edits() if entry.edit in self.undo), len(self.undo))
+        backfills = {entry.edit for entry in entries if entry.kind == "backfill"}
         for edit in self.undo:
             outcome = "restored or removed" if edit in backfills else "restored"
             print(f"{format_count(editor.undo(edit), 'point')} {outcome}")

@@ -158,9 +158,18 @@ class HistoryEditFlows:
         return self._request(call, lambda reply: int(reply["restored"] + reply.get("removed", 0)))
 
     def list_edits(self) -> HttpFlow[list[HistoryEdit]]:
-        """Fetch the edits that can be undone."""
-        call = HttpRequestStep("GET", f"{self._url}/edits", is_safe_to_retry=True)
-        return self._request(call, lambda reply: list(map(_decode_edit, reply["edits"])))
+        """Fetch all edits that can be undone."""
+        edits, before = yield from self.fetch_edit_page(None)
+        while before is not None:
+            page, before = yield from self.fetch_edit_page(before)
+            edits += page
+        return edits
+
+    def fetch_edit_page(self, before: str | None) -> HttpFlow[tuple[list[HistoryEdit], str | None]]:
+        """Fetch one page of edits, and the `before` of the next page if there is one."""
+        parameters = () if before is None else (("before", before),)
+        call = HttpRequestStep("GET", f"{self._url}/edits", parameters, is_safe_to_retry=True)
+        return self._request(call, lambda reply: (list(map(_decode_edit, reply["edits"])), reply.get("next")))
 
     def upload(self, tsv: bytes) -> HttpFlow[Backfill]:
         """Add the points of a TSV document. If the broker finds it too large, send each half on its own."""

@@ -137,8 +137,9 @@ class HistoryEditGate:
         arguments = encode_arguments({"edit": edit_id, "removes_added": True})
         return await self._apply(history, _create_edit(history, request.client_access.rights, EditKind.UNDO, arguments))
 
-    async def _list_edits(self, _request: HttpRequest, history: History) -> dict[str, Any]:
-        return {"edits": await self._run(lambda: list_edits(history, self._timeout_s))}
+    async def _list_edits(self, request: HttpRequest, history: History) -> dict[str, Any]:
+        before = request.url_parameters().get_single("before")
+        return await self._run(lambda: list_edits(history, self._timeout_s, before))
 
     async def _backfill(self, request: HttpRequest, history: History) -> dict[str, Any]:
         refuse_unknown_parameters(request.url_parameters(), [])

@@ -366,7 +366,7 @@ def _describe_history_edits(name_parameter: OpenApiObject) -> dict[str, OpenApiO
         "": {"post": describe("Store past points", body=points), "delete": deletion},
         "rename": {"post": describe("Move points to another key", "key", "new_key", "dry_run")},
         "undo": {"post": describe("Undo an edit", "edit")},
-        "edits": {"get": describe("List the edits that can be undone")},
+        "edits": {"get": describe("List the edits that can be undone", "before")},
     }
 
 

@@ -65,11 +65,23 @@ def test_deletion_selects_by_key_time_and_value_and_can_be_undone_once(broker):
     assert request_edit(broker, "undo", "observations", edit=edit_id).status_code == 404
 
 
+def test_list_of_edits_continues_before_an_edit(broker):
+    first, second = (backfill(broker, "observations", [("paged", day, 1)])["edit"] for day in DAYS[:2])
+    url = f"{broker.http}/history/observations/edits?before={second}"
+    page = HTTP.get(url).json()
+    assert (page["edits"][0]["edit"], page["next"]) == (first, None)
+    for edit_id in (second, first):
+        edit(broker, "undo", "observations", edit=edit_id)
+    assert HTTP.get(url).status_code == 404
+
+
 def test_edits_leave_the_value_that_the_dataset_has(broker):
     set_value(broker, "a", 1)
     counts = backfill(broker, "values", [("a", DAYS[0], 0), ("a", DAYS[1], ""), ("a", "2999-01-01", 5)])
     assert (counts["stored"], counts["skipped"]) == (2, 1)
+    plan = edit(broker, "delete", "values", key=f"{EX}a", dry_run="true")
     counts = edit(broker, "delete", "values", key=f"{EX}a")
+    assert plan == counts | {"edit": None}
     assert (counts["deleted"], counts["kept"]) == (2, 1)
     assert read_values(broker) == [("a", "1")]
 
