@@ -79,7 +79,13 @@ class HistoryDestination:
             self._warn_of_disjoint_keys(client, files)
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)
-            uploader = PointUploader(editor, self.points.key_columns, pace.retry_timeout_s, on_edits=recorder.add_edits)
+            uploader = PointUploader(
+                editor,
+                self.points.key_columns,
+                pace.retry_timeout_s,
+                on_request=recorder.add_request,
+                on_edits=recorder.add_edits,
+            )
             started_at = time.monotonic()
             try:
                 with progress_bar("storing", files.total_lines, "points") as on_progress:
@@ -107,5 +113,5 @@ class HistoryDestination:
             if len(result.edits) > _MAX_PRINTED_EDITS:
                 options = "--edits"
             command = undo_command or f"triplewire points {self.name} {options}"
-            lines.append(f"{result.replaced:,} of them replaced other values; to undo the import: {command}")
+            lines.append(f"{result.replaced:,} of them replaced other values; to undo this new import: {command}")
         return lines + [f"warning: {omission}" for omission in result.describe_omissions()]

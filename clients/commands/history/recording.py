@@ -13,8 +13,8 @@ from typing import Final, Self
 
 from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.historic.loading.dataset_undo import has_unrepeated_readings, record_present_quads
-from triplewire.clients.historic.loading.history_undo import has_unreplaced_points
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
+from triplewire.clients.historic.loading.import_points import has_unreplaced_points
 from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.history_editor import HistoryEditor
@@ -65,13 +65,19 @@ class ImportRecorder:
         def has_stored_points(earlier: ImportRecord) -> bool:
             if earlier.last_run_ns < time.time_ns() - _LISTED_EDIT_NS:
                 return earlier.destination == self._destination
-            return not earlier.read_edits().isdisjoint(edit.edit for edit in editor.edits())
+            return not earlier.read_edits().isdisjoint(edit.edit for edit in editor.iter_edits())
 
         with _report_failure():
             if (record := self._open(parts, history, None)) is not None:
                 self._warn(
                     record, lambda earlier: has_stored_points(earlier) and has_unreplaced_points(earlier, record)
                 )
+
+    def add_request(self) -> None:
+        """Record that a request for a backfill is about to be sent."""
+        if self._record is not None:
+            with suppress(OSError):  # `add_edits` reports a record that cannot be written.
+                self._record.add_request()
 
     def add_edits(self, edits: Iterable[str]) -> None:
         """Record the IDs of backfills that the broker has acknowledged."""
@@ -116,8 +122,8 @@ class ImportRecorder:
             warned_keys.add(earlier.content_key)
             print_warning(
                 f"{file.name} was imported on {format_start(earlier)} with another mapping "
-                f"({earlier.origin.mapping_name}). Those readings stay beside the new ones. If they are wrong, run: "
-                f"{self._format_undo_command(earlier)}"
+                f"({earlier.origin.mapping_name}). Those readings stay beside the new ones. If they are wrong, "
+                f"undo that earlier import: {self._format_undo_command(earlier)}"
             )
 
     def _format_undo_command(self, record: ImportRecord) -> str:

@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from triplewire.broker.redaction import redact_url
 from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.loading.dataset_undo import undo_import
@@ -39,7 +40,8 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     An archive keeps the readings that an import has put into the dataset, and archives their removal too. To leave
     them out, run `archive write` again, and give --as-of now to `archive query` and `archive rollup`.
 
-    After an interruption, run the same command again.
+    After an interruption, run the same command again. If points remain in a history, the command describes them and
+    fails, and the import stays in the list.
     """
     records = ImportLog(os.environ).list_records()
     if not ids:
@@ -56,7 +58,7 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
         for record in reversed(records.copy()):
             if record.id in ids:
                 with show_spinner("removing"):
-                    summary = _undo_import(record, records, client)
+                    summary = _undo_import(record, records, client, redact_url(url).rstrip("/"))
                 record.remove()
                 records.remove(record)
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
@@ -64,10 +66,10 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
 
-def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient) -> str:
+def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient, url: str) -> str:
     if record.history is None:
         return f"{undo_import(record, records, client, _RETRY_TIMEOUT_S):,} quads removed"
-    undo_backfills(record, records, client, _RETRY_TIMEOUT_S)
+    undo_backfills(record, records, client, url, _RETRY_TIMEOUT_S)
     return f"the history {record.history} is as without it"
 
 

@@ -39,7 +39,8 @@ def find_history(client: SparqlClient, name: str) -> History:
 class PointUploader:
     """A sender of lines of TSV, each with the columns of the key, a time and a value, to one history.
 
-    `on_edits` receives the IDs of each chunk's backfills.
+    `on_request` is called before each attempt to send a chunk, and `on_edits` receives the IDs of the chunk's
+    backfills.
 
     Attributes:
         result: The sum of the broker's responses so far.
@@ -52,8 +53,10 @@ class PointUploader:
         key_columns: Sequence[str],
         retry_timeout_s: float = _DEFAULT_RETRY_TIMEOUT_S,
         *,
+        on_request: Callable[[], None] = lambda: None,
         on_edits: Callable[[Sequence[str]], None] = lambda _: None,
     ) -> None:
+        self._on_request = on_request
         self._on_edits = on_edits
         self._editor = editor
         self._header = "\t".join(f"?{name}" for name in (*key_columns, "time", "value")).encode() + b"\n"
@@ -95,13 +98,17 @@ class PointUploader:
         """Send lines in chunks, and yield the number of lines in each chunk once the broker has acknowledged it."""
         while chunk := _read_chunk(lines):
             result = send_with_retries(
-                partial(self._editor.upload, self._header + b"".join(chunk)),
+                partial(self._send_chunk, chunk),
                 self._retry_timeout_s,
                 lambda: "a part of the points is stored, so run this again",
             )
             self.result += result
             self._on_edits(result.edits)
             yield len(chunk)
+
+    def _send_chunk(self, chunk: list[bytes]) -> Backfill:
+        self._on_request()
+        return self._editor.upload(self._header + b"".join(chunk))
 
 
 def _read_chunk(lines: Iterator[bytes]) -> list[bytes]:

@@ -6,6 +6,8 @@ The broker does not know which file a reading came from. So each import leaves a
 - `parts/` has a copy of the import's part files.
 - `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
 - `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
+- `undone.txt` has those of the IDs that have been undone, and `undo-url.txt` the broker at which an undo has started.
+- `requests.txt` has a line `sent` before each request for a backfill, and a line `answered` after its response.
 
 To undo an import safely, the log must have all later ones. It therefore deletes the oldest records first.
 """
@@ -37,6 +39,9 @@ MAX_BYTES: Final = 1 << 30
 _RECORD_FILE: Final = "record.json"
 _PRESENT_FILE: Final = "present.nq.gz"
 _EDITS_FILE: Final = "edits.txt"
+_UNDONE_FILE: Final = "undone.txt"
+_UNDO_URL_FILE: Final = "undo-url.txt"
+_REQUESTS_FILE: Final = "requests.txt"
 _READ_BYTES: Final = 1 << 20
 
 
@@ -145,14 +150,42 @@ class ImportRecord:
         temporary.replace(self.folder / _PRESENT_FILE)
 
     def read_edits(self) -> set[str]:
-        """Return the IDs of the import's backfills."""
-        path = self.folder / _EDITS_FILE
-        return set(path.read_text("utf-8").split()) if path.exists() else set()
+        """Return the IDs of the import's backfills, apart from those that are recorded as undone."""
+        return set(self._read_lines(_EDITS_FILE)).difference(self._read_lines(_UNDONE_FILE))
+
+    def add_request(self) -> None:
+        """Record that a request for a backfill is about to be sent."""
+        self._append_lines(_REQUESTS_FILE, ["sent"])
 
     def add_edits(self, edits: Iterable[str]) -> None:
-        """Record the IDs of further backfills."""
-        with (self.folder / _EDITS_FILE).open("a", encoding="utf-8") as file:
-            file.writelines(f"{edit}\n" for edit in edits)
+        """Record the IDs of the backfills with which the broker has answered a request."""
+        self._append_lines(_EDITS_FILE, edits)
+        self._append_lines(_REQUESTS_FILE, ["answered"])
+
+    def has_unanswered_request(self) -> bool:
+        """Return whether the broker may have stored a backfill whose ID is unknown."""
+        events = self._read_lines(_REQUESTS_FILE)
+        return events.count("sent") != events.count("answered")
+
+    def add_undone_edit(self, edit: str) -> None:
+        """Record that the broker has undone one of the import's backfills."""
+        self._append_lines(_UNDONE_FILE, [edit])
+
+    def read_undo_url(self) -> str:
+        """Return the URL of the broker at which an undo of the import has started, or an empty string."""
+        return "".join(self._read_lines(_UNDO_URL_FILE))
+
+    def save_undo_url(self, url: str) -> None:
+        """Record that an undo of the import starts at a broker."""
+        write_atomically(self.folder / _UNDO_URL_FILE, url.encode(), private=True)
+
+    def _read_lines(self, name: str) -> list[str]:
+        path = self.folder / name
+        return path.read_text("utf-8").splitlines() if path.exists() else []
+
+    def _append_lines(self, name: str, lines: Iterable[str]) -> None:
+        with (self.folder / name).open("a", encoding="utf-8") as file:
+            file.writelines(f"{line}\n" for line in lines)
 
     def record_run(self) -> None:
         """Record that the import is running now."""
@@ -209,6 +242,7 @@ class ImportLog:
             _make_room(records, size)
             _copy_parts(parts, folder / "parts")
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
+        (folder / _UNDO_URL_FILE).unlink(missing_ok=True)  # After a further run, an undo starts anew.
         record.last_run_ns = now_ns
         record.save()
         return record

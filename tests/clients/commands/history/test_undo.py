@@ -220,6 +220,63 @@ def test_undo_keeps_the_points_of_two_later_imports_that_do_not_overlap_each_oth
     assert site.read_all() == site.compute_result([("b", "utc"), ("c", "utc")], *TO_HISTORY)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
+def test_undo_finds_backfills_on_all_pages_of_edits(site, monkeypatch):
+    before = site.read_all()
+    rows = "".join(f"room{number},2024-07-01 10:00,1\n" for number in range(1010))
+    Path("many.csv").write_text(f"room,time,t\n{rows}")
+    site.import_file("c", "utc", *TO_HISTORY)
+    monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 1)
+    site.import_file("many", "utc", *TO_HISTORY)
+    editor = site.client.edit_history("readings")
+    assert editor.edits() == list(editor.iter_edits())
+    for id_ in site.list_ids():
+        assert site.run("undo", id_) == 0
+    assert site.read_all() == before
+
+
+@pytest.mark.parametrize("cause", ["lost response", "unlisted backfill"])
+def test_incomplete_undo_fails_and_keeps_its_record_until_the_points_are_gone(site, monkeypatch, cause):
+    before = site.read_all()
+    upload, iter_edits = HistoryEditor.upload, HistoryEditor.iter_edits
+    edits = []
+
+    def upload_and_lose_first_response(editor, tsv):
+        result = upload(editor, tsv)
+        edits.extend(result.edits)
+        if cause == "lost response" and len(edits) == 1:
+            raise ConnectionLost("no response")
+        return result
+
+    monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 4)
+    monkeypatch.setattr(HistoryEditor, "upload", upload_and_lose_first_response)
+    if cause == "unlisted backfill":  # as after its expiry
+        monkeypatch.setattr(HistoryEditor, "iter_edits", lambda e: (x for x in iter_edits(e) if x.edit != edits[0]))
+    site.import_file("a", "utc", *TO_HISTORY)
+    (id_,) = site.list_ids()
+    for _ in range(2):
+        assert site.run("undo", id_) == 1
+        assert re.search(r"\b4 .*T04:00.*T07:00.*/lab>", site.capsys.readouterr().err)
+        assert len(site.read_all() - before) == 4
+    site.client.edit_history("readings").undo(edits[0])
+    site.import_file("c", "utc", *TO_HISTORY)  # These points are in both imports, and may stay.
+    assert site.run("undo", id_) == 0
+    assert site.read_all() == site.compute_result([("c", "utc")], *TO_HISTORY)
+
+
+def test_undo_waits_only_for_a_rename_of_its_own_keys(site):
+    editor = site.client.edit_history("readings")
+    site.import_file("c", "utc", *TO_HISTORY)
+    rename = editor.rename("http://example.org/sensor/lab", "urn:renamed")
+    assert site.run("undo", *site.list_ids()) == 1
+    editor.undo(rename.edit)
+    editor.upload(b"?key\t?time\t?value\n<urn:old>\t2024-01-01T00:00:00Z\t1\n")
+    editor.rename("urn:old", "urn:new")
+    assert site.run("undo", *site.list_ids()) == 0
+    assert [row["key"] for row in site.client.points("readings")] == ["urn:new"]
+
+
 def test_empty_list_of_imports_is_explained_on_standard_error(site, capsys):
     assert site.run("undo") == 0
     output = capsys.readouterr()
