@@ -11,6 +11,7 @@ The core does not wait for a deferred update. `broker/engine/input_writes.py` co
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Container
 from typing import Protocol
 
@@ -22,6 +23,8 @@ from triplewire.broker.update.reading_order import Slot, list_slots
 from triplewire.broker.update.steps import Readings, list_messages
 
 from .step_keys import Progress
+
+log = logging.getLogger("triplewire.broker.automation")
 
 
 class AlarmRules(Protocol):
@@ -43,6 +46,7 @@ class InputOrder:
 
     def __init__(self, view_asserted_quads: Callable[[], Container[Quad]]) -> None:
         self.rules: AlarmRules | None = None
+        self._has_warned = False
         self._view_asserted_quads = view_asserted_quads
         self._slots_by_claim: dict[Claim, set[Slot]] = {}
 
@@ -103,6 +107,11 @@ class InputOrder:
         if elements.is_batch:
             return bool(elements.times) or self._can_rules_read(delta)
         # Without times, the readings that a message repeats cannot be told from new ones.
+        if not elements.times and elements.before is None and not self._has_warned and self._can_rules_read(delta):
+            self._has_warned = True
+            log.warning(
+                "an alarm rule has seen only the last value of a sensor in a message; set the input's newest_by"
+            )
         return bool(elements.times) and self._can_rules_read(delta)
 
     def _split(self, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> BatchCuts | Steps | None:

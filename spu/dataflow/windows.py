@@ -150,7 +150,8 @@ class WindowIndex:
         assert isinstance(links, QuadTable)
         assert isinstance(times, QuadTable)
         subject_columns = (0, *self._graph_columns)
-        events = {*_pick_changed(links, self._event_columns), *_pick_changed(times, subject_columns)}
+        events = self._find_moved_events(times, subject_columns, run.times_ns[NEW])
+        events.update(_pick_changed(links, self._event_columns))
         for (timestamp,), _ in run.changes.get(DUE_TIMESTAMPS, ()):
             events.update(times.get_views((1,))[NEW][timestamp])
         origins = links.get_views(self._event_columns)
@@ -169,6 +170,19 @@ class WindowIndex:
                 bucket[event] = copies
                 remains = copies[NEW] and self._has_recent(timestamps[event], run.times_ns[NEW])
                 self._open_links.append((part, origin, event, copies[NEW] if remains else 0))
+
+    def _find_moved_events(self, times: QuadTable, columns: Positions, now_ns: int) -> set[_Event]:
+        """Return the events whose times have changed, except where one recent time has replaced another."""
+        pick = make_picker(columns)
+        events: set[_Event] = set()
+        recent_before: set[_Event] = set()
+        recent_after: set[_Event] = set()
+        for row, weight in times.changes:
+            events.add(event := pick(row))
+            time_ns = parse_exact_timestamp(row[1])
+            if time_ns is not None and time_ns + self._window.length_ns >= now_ns:
+                (recent_after if weight > 0 else recent_before).add(event)
+        return events - (recent_before & recent_after)
 
     def _has_recent(self, timestamps: Iterable[Term], now_ns: int) -> bool:
         """Check whether a timestamp may be in the window, now or later. One that Python cannot read may be."""

@@ -144,6 +144,13 @@ async def test_message_with_one_new_reading_of_each_sensor_is_one_write():
         assert changes() == [[3, 5]]
 
 
+async def test_reading_that_is_hidden_for_lack_of_times_gets_one_warning(caplog):
+    async with running_site(LONG_FORM | {"newest_by": ""}, alarms={"high": HIGH}) as site:
+        for _ in range(2):
+            await site.post(build_series(4, 9, 5))
+    assert len([message for message in caplog.messages if "newest_by" in message]) == 1
+
+
 async def test_readings_with_the_same_time_keep_their_order():
     async with running_site(alarms={"high": HIGH}) as site:
         changes = await site.record_changes()
