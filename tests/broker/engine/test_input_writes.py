@@ -292,6 +292,14 @@ async def test_upload_raises_an_alarm_for_silence_only_if_its_last_reading_is_ol
         assert [sensor for sensor, _ in await site.list_alarms()] == ["b"]
 
 
+async def test_silence_stays_unconfirmed_throughout_a_long_upload():
+    others = [build_reading("b", NOW_MINUTE + number / 1000, 1) for number in range(250)]
+    async with running_site(alarms={"silent": SILENT}) as site:
+        site.broker.tick_ns = SECOND // 50
+        await site.post([build_reading("a", 0, 1), *others, build_reading("a", NOW_MINUTE + 1, 1)])
+        assert await site.list_alarms() == []
+
+
 async def test_rule_on_recent_values_sees_each_step():
     rule = HIGH | {"when": '?value > 8 && ?time > NOW() - "PT1H"^^xsd:duration'}
     async with running_site(alarms={"high": rule}) as site:
