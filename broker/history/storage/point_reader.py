@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import sqlite3
-from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import TypeAlias
 
 from triplewire.broker.history.points import MIN_TIME_US, NO_VALUE_TYPE
 
-# The columns `time`, `type`, `number` and `text`.
-Point: TypeAlias = tuple[int, int, float | None, str | None]
+from .packed_points import NO_POINTS, PackedPoints
+from .packed_points import Point as Point  # noqa: PLC0414 - part of this interface
+
 # By series, its unmerged points in the order of their times. They are later than all its merged points.
-UnmergedPoints: TypeAlias = Mapping[int, tuple[Point, ...]]
+UnmergedPoints: TypeAlias = Mapping[int, PackedPoints]
 
 IN_RANGE_SQL = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
 _POINTS_SQL = f"SELECT time, type, number, text {IN_RANGE_SQL} ORDER BY time"
@@ -36,8 +36,8 @@ class PointReader:
 
     def list_unmerged(self, series_id: int, start_us: int, end_us: int) -> tuple[Point, ...]:
         """Return the unmerged points of a range, in the order of their times."""
-        points = self._unmerged_points.get(series_id, ())
-        return points and points[bisect_left(points, (start_us,)) : bisect_left(points, (end_us,))]
+        points = self._unmerged_points.get(series_id)
+        return () if points is None else points.list_range(start_us, end_us)
 
     def read(self, series_id: int, start_us: int, end_us: int) -> Iterator[Point]:
         """Return the points of a range in the order of their times."""
@@ -47,22 +47,26 @@ class PointReader:
     def find_first_time(self, series_id: int, start_us: int, end_us: int) -> int | None:
         """Return the time of a range's oldest point, or None if the range is empty."""
         time_us: int | None = self._execute(_FIRST_TIME_SQL, (series_id, start_us, end_us)).fetchone()[0]
-        if time_us is None and (points := self.list_unmerged(series_id, start_us, end_us)):
-            return points[0][0]
+        if time_us is None:
+            points = self._unmerged_points.get(series_id, NO_POINTS)
+            index = points.count_before(start_us)
+            if index < points.count_before(end_us):
+                return points[index][0]
         return time_us
 
     def find_nth_last_time(self, series_id: int, start_us: int, end_us: int, count: int) -> int | None:
         """Return the time of the oldest of a range's `count` newest points, or None if the range has fewer."""
-        points = self.list_unmerged(series_id, start_us, end_us)
-        if count <= len(points):
-            return points[-count][0]
-        row = self._execute(_NTH_LAST_TIME_SQL, (series_id, start_us, end_us, count - len(points))).fetchone()
+        points = self._unmerged_points.get(series_id, NO_POINTS)
+        indexes = range(points.count_before(start_us), points.count_before(end_us))
+        if count <= len(indexes):
+            return points[indexes[-count]][0]
+        row = self._execute(_NTH_LAST_TIME_SQL, (series_id, start_us, end_us, count - len(indexes))).fetchone()
         return None if row is None else int(row[0])
 
     def find_last(self, series_id: int, end_us: int) -> Point | None:
         """Return the newest point before a time, or None if there is none."""
-        points = self._unmerged_points.get(series_id, ())
-        if index := bisect_left(points, (end_us,)):
+        points = self._unmerged_points.get(series_id, NO_POINTS)
+        if index := points.count_before(end_us):
             return points[index - 1]
         point: Point | None = self._execute(f"{_POINTS_SQL} DESC LIMIT 1", (series_id, MIN_TIME_US, end_us)).fetchone()
         return point
@@ -86,7 +90,7 @@ class PointReader:
             unmerged = list(self._unmerged_points.values())
         else:
             merged_span = self._execute(f"{_TIME_SPAN_SQL} WHERE id = ?", (series_id,)).fetchone()
-            unmerged = [self._unmerged_points.get(series_id, ())]
+            unmerged = [self._unmerged_points.get(series_id, NO_POINTS)]
         times = [time_us for time_us in merged_span if time_us is not None]
         times += [point[0] for points in unmerged if points for point in (points[0], points[-1])]
         return (min(times), max(times)) if times else None

@@ -115,15 +115,19 @@ CREATE TABLE IF NOT EXISTS divergence (start_ms INTEGER, end_ms INTEGER);
 COMMIT;
 """  # noqa: S608 - only constants are inserted
 
+# This order visits each page once, and keeps the last row for each time. No merged point has such a time. REPLACE could
+# fail halfway, so SQLite would also write each changed page to a statement journal.
+MERGE_SQL = "INSERT OR IGNORE INTO merged_points SELECT * FROM new_points ORDER BY series, time, rowid DESC"
+
 _CLOSING_SCRIPT = f"""
 BEGIN IMMEDIATE;
 PRAGMA user_version = {_CLOSED_FORMAT};
-REPLACE INTO merged_points SELECT * FROM new_points ORDER BY rowid;
+{MERGE_SQL};
 DROP VIEW points;
 DROP TABLE new_points;
 ALTER TABLE merged_points RENAME TO points;
 COMMIT;
-"""  # noqa: S608 - only constants are inserted
+"""
 
 
 def connect_for_writing(path: Path) -> sqlite3.Connection:

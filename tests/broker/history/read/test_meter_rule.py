@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import closing, contextmanager
+from functools import reduce
 from itertools import accumulate
 from random import Random
 
@@ -13,6 +14,7 @@ from support.naive_meter import HOUR_US, NaiveMeter
 
 from triplewire.broker.history.read import meter_steps
 from triplewire.broker.history.read.number_reader import NumberReader
+from triplewire.broker.history.storage.packed_points import NO_POINTS, PackedPoints
 from triplewire.broker.history.storage.point_reader import PointReader
 
 SERIES = 1
@@ -32,7 +34,8 @@ def open_reader(readings, merged_count, *, has_strings=False):
             "CREATE TABLE merged_points (series, time, type, number, text, PRIMARY KEY (series, time)) WITHOUT ROWID"
         )
         connection.executemany("INSERT INTO merged_points VALUES (1, ?, ?, ?, ?)", points[:merged_count])
-        yield NumberReader(connection, PointReader(connection, {SERIES: tuple(points[merged_count:])}))
+        unmerged = reduce(PackedPoints.with_point, points[merged_count:], NO_POINTS)
+        yield NumberReader(connection, PointReader(connection, {SERIES: unmerged}))
 
 
 def list_steps(reader, start_us, end_us, **options):

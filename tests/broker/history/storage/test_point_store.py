@@ -76,6 +76,16 @@ def test_deferred_points_are_not_written(tmp_path):
         assert (file.size_bytes, file.position.sequence) == (size, 1)
 
 
+@pytest.mark.slow
+def test_many_series_gather_points_before_a_merge(tmp_path):
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        for time in range(1, 61):
+            assert query_file(file.path, "SELECT count(*) FROM merged_points") == [(0,)]
+            points = [(f"<urn:{key}>", time, (3, 1.5, None)) for key in range(2000)]
+            file.append([Change(time, points)], Position(time, 1))
+        assert query_file(file.path, "SELECT count(*) FROM merged_points") == [(120_000,)]
+
+
 def test_deletion_by_age_keeps_the_value_that_still_held(tmp_path):
     values = {"<urn:constant>": [1, 2], "<urn:changed>": [1, 2, None, 4], "<urn:removed>": [1, NO_VALUE]}
     with closing(HistoryFile(tmp_path / "a.sqlite", lambda: 10)) as file:
