@@ -54,5 +54,6 @@ points into rows or aggregates. A *cursor* names a commit, so that a client can 
 `recent_points` remembers that for the latest commits.
 
 `aggregation` computes the aggregates of each series from `summaries`, or from `sql_summaries` where SQL suffices.
+For long intervals, `day_summaries` adds up the stored totals of each day (`day_totals`).
 `meter_rule` has the rule for meters, and `groups` combines series by the results of a SPARQL query.
 """

@@ -21,6 +21,7 @@ from triplewire.broker.values.namespaces import XSD
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_WITHOUT_ZONE = EPOCH.replace(tzinfo=None)
 MICROSECOND = timedelta(microseconds=1)
+DAY_US = 86_400 * 10**6
 # A year short of Python's range at each end, so that the days of every time zone can be computed.
 MIN_TIME_US = (datetime(2, 1, 1, tzinfo=UTC) - EPOCH) // MICROSECOND
 MAX_TIME_US = (datetime(9999, 1, 1, tzinfo=UTC) - EPOCH) // MICROSECOND
@@ -41,6 +42,8 @@ _DOUBLE_TYPE = 4
 _PLAIN_NUMBER_TYPES = {f"<{_NUMBER_DATATYPES[code]}>": code for code in (2, 3, 4)}  # a float would be rounded
 _PLAIN_NUMBER_PATTERN = re.compile(r"-?[0-9]{1,15}(?:\.[0-9]{1,18})?")
 _NUMBER_PATTERN = re.compile(r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
+# Signs, the point and digits sort before the colon. So one comparison rules out booleans, IRIs and words.
+QUOTED_NUMBERS_END = '":'
 _SHORT_FORMS: dict[Term, str] = {Literal(True): "true", Literal(False): "false"}
 
 # The columns `type`, `number` and `text`.

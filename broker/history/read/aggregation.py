@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
-from triplewire.broker.history.points import MIN_TIME_US
+from triplewire.broker.history.points import DAY_US, MIN_TIME_US
 
+from .day_summaries import find_intervals_with_points, has_useful_totals, summarize_from_days
 from .intervals import Intervals
 from .meter_steps import Steps, read_judged_steps, read_plain_steps
 from .meter_summaries import METER_AGGREGATES, merge_summaries, summarize_steps
@@ -18,6 +19,10 @@ from .summaries import KnownTime, SeriesScan, Summary
 _MAX_CLOCK_SKEW_US = 300 * 10**6
 _CACHED_INTERVAL_COUNT = 10_000
 _JUDGED_AGGREGATES = METER_AGGREGATES - {"difference"}
+_END_AGGREGATES = frozenset({"first", "last"})
+# For shorter intervals, or fewer points in one, the further statements cost more than they save.
+_MIN_INTERVAL_FOR_TOTALS_US = 7 * DAY_US
+_MIN_POINTS_FOR_LOOKUPS = 20
 
 
 @dataclass(frozen=True)
@@ -81,9 +86,48 @@ class Aggregation:
         return self._scan((series_id, start_us, end_us)) if start_us < end_us else iter(())
 
     def _summarize_values(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
-        if self.selection.fill or not (SQL_AGGREGATES | METER_AGGREGATES).issuperset(self.selection.aggregates):
+        names = set(self.selection.aggregates)
+        if self.selection.fill or names - SQL_AGGREGATES - METER_AGGREGATES - _END_AGGREGATES:
             return self._scan(series_range)
+        if names.isdisjoint(_END_AGGREGATES):
+            return self._summarize_totals(series_range)
+        if not self._has_long_intervals and not self._is_dense(*series_range):
+            return self._scan(series_range)
+        if names - _END_AGGREGATES:
+            return self._add_ends(self._summarize_totals(series_range), *series_range)
+        intervals = find_intervals_with_points(self.snapshot, series_range, self.intervals)
+        return self._add_ends(((start_us, Summary()) for start_us, _ in intervals), *series_range)
+
+    @cached_property
+    def _has_long_intervals(self) -> bool:
+        """Whether the selected part of an interval is long enough for the totals of days."""
+        span_us = min(self.selection.end_us, self.now_us) - self.selection.start_us
+        return min(self.intervals.length_us, span_us) >= _MIN_INTERVAL_FOR_TOTALS_US
+
+    def _is_dense(self, series_id: int, start_us: int, end_us: int) -> bool:
+        """Estimate from the newest points of a range whether looking up `first` and `last` is faster than a scan."""
+        point = self.snapshot.points.find_last(series_id, end_us)
+        if point is None:
+            return False
+        start_us = max(start_us, point[0] - self.intervals.length_us)
+        return self.snapshot.points.find_nth_last_time(series_id, start_us, end_us, _MIN_POINTS_FOR_LOOKUPS) is not None
+
+    def _summarize_totals(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
+        # All pages of a read must choose alike, so that they round alike.
+        selected_range = (series_range[0], self.selection.start_us, self.selection.end_us)
+        if self._has_long_intervals and has_useful_totals(self.snapshot, *selected_range):
+            return summarize_from_days(self.snapshot, series_range, self.intervals, self._scan)
         return summarize_in_sql(self.snapshot, series_range, self.intervals, self._scan)
+
+    def _add_ends(
+        self, rows: Iterator[tuple[int, Summary]], series_id: int, start_us: int, end_us: int
+    ) -> Iterator[tuple[int, Summary]]:
+        """Look up `first` and `last` for each row."""
+        for time_us, summary in rows:
+            first_us = max(time_us, start_us)
+            until_us = min(self._find_interval(first_us)[1], end_us)
+            summary.first, summary.last = self.snapshot.numbers.find_first_and_last(series_id, first_us, until_us)
+            yield time_us, summary
 
     def _scan(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
         fill, max_hold_us = self.selection.fill, self.selection.max_hold_us

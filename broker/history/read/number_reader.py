@@ -8,15 +8,13 @@ import sqlite3
 from collections.abc import Iterable
 from typing import TypeAlias
 
-from triplewire.broker.history.points import MIN_TIME_US
+from triplewire.broker.history.points import MIN_TIME_US, QUOTED_NUMBERS_END
 from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL, Point, PointReader
 
 # A time and a number.
 Reading: TypeAlias = tuple[int, float]
 
 _QUOTED_NUMBER_PATTERN = re.compile(r'"([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)"', re.ASCII)
-# Signs, the point and digits sort before the colon. So one comparison rules out booleans, IRIs and words.
-QUOTED_NUMBERS_END = '":'
 _NUMBER_SQL = f"coalesce(number, CASE WHEN text < '{QUOTED_NUMBERS_END}' THEN parse_quoted_number(text) END)"
 _READINGS_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading NOT NULL ORDER BY time"
 _CHANGES_SQL = f"SELECT time, {_NUMBER_SQL} AS reading {IN_RANGE_SQL} AND reading != ? ORDER BY time"
@@ -87,6 +85,16 @@ class NumberReader:
         readings = self._list_unmerged(series_id, MIN_TIME_US, end_us)[-count:]
         arguments = (series_id, MIN_TIME_US, end_us, count - len(readings))
         return self._execute(f"{_READINGS_SQL} DESC LIMIT ?", arguments).fetchall()[::-1] + readings
+
+    def find_first_and_last(self, series_id: int, start_us: int, end_us: int) -> tuple[float | None, float | None]:
+        """Return the oldest and the newest number of a range, without reading the points between them."""
+        readings = self.list_first(series_id, start_us, end_us, 1)
+        if not readings:
+            return None, None
+        point = self._points.find_last(series_id, end_us)
+        if point is None or (last := read_number(point)) is None:
+            last = self.list_last(series_id, end_us, 1)[0][1]  # slower, because it unpacks all unmerged points
+        return readings[0][1], last
 
     def may_follow_greater(self, series_id: int, reading: Reading, since_us: int, counts: tuple[int, int]) -> bool:
         """Return False only if no reading shortly before `reading` has a greater number.

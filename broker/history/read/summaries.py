@@ -14,11 +14,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, Period
+from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, QUOTED_NUMBERS_END, Period
 from triplewire.broker.history.storage.point_reader import Point, PointReader
 
 from .intervals import Intervals
-from .number_reader import QUOTED_NUMBERS_END, parse_quoted_number, read_number
+from .number_reader import parse_quoted_number, read_number
 
 _BOOLEAN_LEVELS: dict[str | None, float] = {"true": 1.0, "false": 0.0}
 _NO_POINT: Point = (MAX_TIME_US, NO_VALUE_TYPE, None, None)

@@ -19,6 +19,7 @@ from triplewire.broker.history.edit.editing import Editing
 from triplewire.broker.history.edit.edits import Edit, EditOutcome
 from triplewire.broker.history.edit.tombstones import Tombstones
 from triplewire.broker.history.points import NO_VALUE_TYPE, Period, Position, format_time
+from triplewire.broker.history.storage.day_totals import SeriesDay, refresh_day_totals
 from triplewire.broker.history.storage.divergence import (
     end_divergence_at_correction,
     mark_divergence_as_missing,
@@ -311,6 +312,11 @@ class HistoryFile:
             execute("UPDATE state SET graphs = ?", (json.dumps(None if graphs is None else sorted(graphs)),))
             self._state.fingerprint = ""
         self.graphs = graphs
+
+    def refresh_day_totals(self, after: SeriesDay, end_us: int) -> SeriesDay | None:
+        """Refresh some stale days before `end_us`. Return `after` for the next call, or None after the last day."""
+        with self._transaction(may_defer=True):
+            return refresh_day_totals(self._database.connection, after, end_us)
 
     # --- deleting -----------------------------------------------------------------------------------------------
 

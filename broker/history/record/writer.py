@@ -21,6 +21,7 @@ from triplewire.broker.runtime.backoff import Backoff
 from .backlog import Backlog
 from .change import BATCH_BYTES, Change, estimate_bytes
 from .file import HistoryFile
+from .totals_schedule import TotalsSchedule
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -197,18 +198,21 @@ class HistoryWriter:
 
     def _run(self) -> None:
         backoff = Backoff(max_s=_MAX_RETRY_DELAY_S)
+        totals = TotalsSchedule(self._file)
         while True:
             with self._condition:
                 if self._error:
                     self._condition.wait_for(lambda: self._is_closing, backoff.next_delay_s())
                 elif self._series_to_clean is None:
-                    self._condition.wait_for(lambda: self._is_commit_requested, _COMMIT_INTERVAL_S)
+                    timeout_s = min(_COMMIT_INTERVAL_S, totals.remaining_s)
+                    self._condition.wait_for(lambda: self._is_commit_requested, timeout_s)
                 is_last_round = self._is_closing
             try:
                 point_count = self._commit_queue()
                 if not is_last_round:
                     self._delete_old_points(_POINTS_PER_DELETION + point_count)
                     self._forget_old_edits()
+                    totals.refresh_if_due()
                     self._limit_write_ahead_log()
             except _UndecidedBacklogError:
                 return

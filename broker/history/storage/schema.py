@@ -23,6 +23,7 @@ are in microseconds since 1970 unless the name ends in `_ms`:
   rows are also deleted after eight days.
 - `tombstones`: in a history of readings, the `time`, `key_hash` and `value_hash` of each point that an older edit has
   removed or replaced. Only `max_age` deletes them.
+- `day_totals`, `stale_days` and `unlisted_series`: derived data, which `day_totals.py` describes.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ import sqlite3
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
+
+from .day_totals import create_day_totals
 
 HISTORY_FOLDER = "history"  # in the data directory
 FILE_SUFFIX = ".sqlite"
@@ -160,6 +163,7 @@ def convert_to_open_format(connection: sqlite3.Connection) -> None:
     """Prepare a file for recording. Afterwards `new_points` is empty. Raises `sqlite3.Error`."""
     convert_to_closed_format(connection)
     connection.executescript(_OPENING_SCRIPT)
+    create_day_totals(connection)
 
 
 def convert_to_closed_format(connection: sqlite3.Connection) -> None:
