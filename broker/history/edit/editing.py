@@ -23,10 +23,11 @@ from typing import Any
 
 from triplewire.broker.errors import MalformedRequest, NotFound
 from triplewire.broker.history.points import MAX_TIME_US, NO_VALUE_TYPE, Period, is_same_number
-from triplewire.broker.history.storage.point_reader import Point
-from triplewire.broker.history.storage.point_store import PointStore, insert_rows
+from triplewire.broker.history.storage.packed_points import Point
+from triplewire.broker.history.storage.point_store import PointStore
 from triplewire.broker.history.storage.series import SeriesTable
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
+from triplewire.broker.runtime.sqlite import insert_rows
 
 from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_part, encode_backfill_parts
 from .tombstones import Tombstones

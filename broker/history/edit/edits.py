@@ -22,7 +22,7 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerError, Conflict, Forbidden
 from triplewire.broker.history.points import Value
-from triplewire.broker.history.storage.point_reader import Point
+from triplewire.broker.history.storage.packed_points import Point
 from triplewire.broker.model import HISTORY_EDIT_PREFIX
 from triplewire.broker.rights import GraphSet
 

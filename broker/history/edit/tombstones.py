@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from triplewire.broker.history.points import Value
-from triplewire.broker.history.storage.point_store import insert_rows
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
+from triplewire.broker.runtime.sqlite import insert_rows
 
 _POINTS_PER_BATCH = 10_000
 

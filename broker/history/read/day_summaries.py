@@ -16,7 +16,8 @@ from itertools import groupby
 
 from triplewire.broker.history.points import DAY_US, NO_VALUE_TYPE
 from triplewire.broker.history.storage.day_totals import STALE_POINTS_SQL, TOTALS_SQL, has_day_totals
-from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL, Point
+from triplewire.broker.history.storage.packed_points import Point
+from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL
 
 from .intervals import Intervals
 from .reading import HistorySnapshot

@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from typing import TypeAlias
 
 from triplewire.broker.history.points import MIN_TIME_US, QUOTED_NUMBERS_END
-from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL, Point, PointReader
+from triplewire.broker.history.storage.packed_points import Point
+from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL, PointReader
 
 # A time and a number.
 Reading: TypeAlias = tuple[int, float]

@@ -21,7 +21,7 @@ from triplewire.broker.history.points import (
     format_time,
     format_value,
 )
-from triplewire.broker.history.storage.point_reader import Point
+from triplewire.broker.history.storage.packed_points import Point
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.aggregates import SERIES_COLUMN
 

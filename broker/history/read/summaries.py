@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from itertools import chain
 
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, QUOTED_NUMBERS_END, Period
-from triplewire.broker.history.storage.point_reader import Point, PointReader
+from triplewire.broker.history.storage.packed_points import Point
+from triplewire.broker.history.storage.point_reader import PointReader
 
 from .intervals import Intervals
 from .number_reader import parse_quoted_number, read_number

@@ -9,8 +9,7 @@ from typing import TypeAlias
 
 from triplewire.broker.history.points import MIN_TIME_US, NO_VALUE_TYPE
 
-from .packed_points import NO_POINTS, PackedPoints
-from .packed_points import Point as Point  # noqa: PLC0414 - part of this interface
+from .packed_points import NO_POINTS, PackedPoints, Point
 
 # By series, its unmerged points in the order of their times. They are later than all its merged points.
 UnmergedPoints: TypeAlias = Mapping[int, PackedPoints]

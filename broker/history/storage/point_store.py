@@ -11,13 +11,11 @@ points of a series always follow its merged ones, and a reader only concatenates
 
 from __future__ import annotations
 
-import sqlite3
 import sys
-from collections.abc import Sequence
-from itertools import chain
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
+from triplewire.broker.runtime.sqlite import insert_rows
 
 from .packed_points import NO_POINTS, PackedPoints
 from .point_reader import PointReader
@@ -32,8 +30,6 @@ _MIN_POINTS_PER_MERGE, _MAX_POINTS_PER_MERGE = 2000, 1_000_000
 _MAX_UNMERGED_TEXT_BYTES = 64 * 1024 * 1024
 _MAX_UNMERGED_POINTS_PER_SERIES = 100_000  # a read unpacks them, and a late point copies them
 _MAX_UNSAVED_ROWS = 20_000
-# Python releases the GIL for each statement, and may wait long to get it back.
-_ROWS_PER_STATEMENT = 128
 
 
 class PointBuffer(NamedTuple):
@@ -111,19 +107,3 @@ class PointStore:
     def finish(self) -> PointBuffer:
         """Return the buffer for readers and for the next transaction. Do not use the store afterwards."""
         return PointBuffer(self._by_series, tuple(self._unsaved_rows), self._point_count, self._text_bytes)
-
-
-def insert_rows(
-    database: GuardedDatabase | sqlite3.Connection, statement_start: str, rows: Sequence[tuple[Any, ...]]
-) -> int:
-    """Insert rows in their order with a statement such as `INSERT INTO table`, and return how many were stored."""
-    count = start = 0
-    size = _ROWS_PER_STATEMENT
-    while start < len(rows):
-        while size > len(rows) - start:  # only powers of two, so that the statements stay in the cache
-            size //= 2
-        placeholders = f"({','.join('?' * len(rows[0]))})"
-        values = [*chain.from_iterable(rows[start : start + size])]
-        count += database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)}", values).rowcount
-        start += size
-    return count

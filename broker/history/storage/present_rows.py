@@ -9,8 +9,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from triplewire.broker.history.points import KeyedPoint, Value
-
-from .point_store import insert_rows
+from triplewire.broker.runtime.sqlite import insert_rows
 
 
 class PresentRows:

@@ -293,10 +293,12 @@ async def test_upload_raises_an_alarm_for_silence_only_if_its_last_reading_is_ol
 
 
 async def test_silence_stays_unconfirmed_throughout_a_long_upload():
-    others = [build_reading("b", NOW_MINUTE + number / 1000, 1) for number in range(250)]
+    others = [build_reading("b", 90_000 + number, 1) for number in range(250)]
     async with running_site(alarms={"silent": SILENT}) as site:
-        site.broker.tick_ns = SECOND // 50
-        await site.post([build_reading("a", 0, 1), *others, build_reading("a", NOW_MINUTE + 1, 1)])
+        post = asyncio.create_task(site.post([build_reading("a", 0, 1), *others, build_reading("a", 99_999, 1)]))
+        while not post.done():
+            await site.pass_time(2)
+        await post
         assert await site.list_alarms() == []
 
 
