@@ -30,7 +30,12 @@ from .workarounds.casts import may_name_cast, rewrite_cast
 from .workarounds.columns import SelectAliasInliner, expand_select_star, rewrite_renamed_group_keys
 from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
-from .workarounds.functions import rewrite_count, rewrite_empty_in_list, rewrite_group_concat
+from .workarounds.functions import (
+    rewrite_count,
+    rewrite_count_of_solutions,
+    rewrite_empty_in_list,
+    rewrite_group_concat,
+)
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
 from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.products import rewrite_product
@@ -208,6 +213,7 @@ def _rewrite(
     for node in nodes:
         blank_nodes.bind_shared_seeds(node)
         rewrite_renamed_group_keys(node, rewriter)
+        rewrite_count_of_solutions(node, rewriter)
     for node in nodes:
         if isinstance(node, Expression):
             copier.visit(node)

@@ -55,12 +55,12 @@ _REGEX_BY_TYPE_NAME = {
 }
 _UNCHECKED_TYPE_NAMES = "string normalizedString token NMTOKEN Name NCName QName NOTATION anyURI base64Binary"
 _PATTERN_BY_DATATYPE = {XSD + name: re.compile(regex, re.ASCII) for name, regex in _REGEX_BY_TYPE_NAME.items()}
-_RANGE_BY_DATATYPE = {XSD + name: bounds for name, bounds in _RANGE_BY_INTEGER_TYPE_NAME.items()}
+RANGE_BY_DATATYPE = {XSD + name: bounds for name, bounds in _RANGE_BY_INTEGER_TYPE_NAME.items()}
 _MAX_CHARS_OF_SHORT_INTEGER = 100
 
 XSD_DATATYPE_NAMES = frozenset((*_REGEX_BY_TYPE_NAME, *_UNCHECKED_TYPE_NAMES.split()))
 CHECKED_DATATYPES = frozenset(_PATTERN_BY_DATATYPE)
-INTEGER_DATATYPES = frozenset((f"{XSD}integer", *_RANGE_BY_DATATYPE))
+INTEGER_DATATYPES = frozenset((f"{XSD}integer", *RANGE_BY_DATATYPE))
 TIME_DATATYPES = frozenset(XSD + name for name in _REGEX_BY_TIME_TYPE_NAME)  # including the durations
 
 
@@ -76,8 +76,8 @@ def is_well_formed(text: str, datatype: str) -> bool:
         year_text = match.groupdict().get("year", "0")
         year = 2000 + int(year_text[-4:]) % 400  # the calendar repeats after 400 years
         return int(match["late_day"]) <= calendar.monthrange(year, int(match["month"]))[1]
-    if datatype in _RANGE_BY_DATATYPE:
-        low, high = _RANGE_BY_DATATYPE[datatype]
+    if datatype in RANGE_BY_DATATYPE:
+        low, high = RANGE_BY_DATATYPE[datatype]
         return low <= _parse_integer(text) <= high
     return True
 

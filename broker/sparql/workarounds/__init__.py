@@ -3,10 +3,10 @@
 | module            | what Oxigraph does                                                                           |
 |-------------------|----------------------------------------------------------------------------------------------|
 | `blank_nodes`     | Returns the same node for `BNODE(text)` in every solution and every request.                 |
-| `casts`           | Loses digits when it casts a double to an integer or a decimal.                              |
+| `casts`           | Loses digits when it casts a double to an integer or a decimal. Has no cast to `xsd:int`.    |
 | `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
-| `functions`       | Fails on `IN ()`, on errors in COUNT, and on IRIs and numbers in GROUP_CONCAT.               |
+| `functions`       | Fails on `IN ()`, errors in COUNT and non-strings in GROUP_CONCAT. Miscounts `DISTINCT *`.   |
 | `graphs`          | Does not evaluate a sub-SELECT, VALUES or MINUS in each graph of `GRAPH ?g`.                 |
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `paths`           | Finds no path of length zero at an absent constant. Repeats matches of `+` in `GRAPH ?g`.    |

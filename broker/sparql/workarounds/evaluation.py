@@ -10,7 +10,7 @@ from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, St
 from triplewire.broker.wire.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
-from .functions import COUNT_DISTINCT_AGGREGATE, DistinctCounter
+from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
     REGEX_FUNCTION,
@@ -31,6 +31,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,
     REPLACEMENT_FUNCTION: convert_replacement,
+    SOLUTION_KEY_FUNCTION: compute_solution_key,
     SORT_KEY_FUNCTION: compute_key_part,
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,

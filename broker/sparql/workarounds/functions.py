@@ -5,11 +5,22 @@ from __future__ import annotations
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.parser import SparqlTextRewriter
-from triplewire.broker.sparql.tree import Expression, FunctionCall, Variable
+from triplewire.broker.sparql.tree import (
+    Expression,
+    FunctionCall,
+    PredicatePath,
+    Select,
+    TreeNode,
+    TriplesBlock,
+    Variable,
+    variables_in_scope,
+    walk,
+)
 
 from .copies import OperandCopier
 
 COUNT_DISTINCT_AGGREGATE = NamedNode("urn:x-triplewire:count-distinct")
+SOLUTION_KEY_FUNCTION = NamedNode("urn:x-triplewire:solution-key")
 
 _FAILURE = NamedNode("urn:x-triplewire:failure")
 _COUNT_TEMPLATE = "COUNT( IF( ISIRI( {0} ) , 1 , 1 ) )"
@@ -60,6 +71,39 @@ class DistinctCounter:
     def finish(self) -> Literal:
         """Return the number of distinct values, without the failures."""
         return Literal(len(self._values) - (_FAILURE in self._values))
+
+
+def rewrite_count_of_solutions(node: TreeNode, rewriter: SparqlTextRewriter) -> None:
+    """If a node is a SELECT, make its `COUNT(DISTINCT *)` compare only the variables in scope.
+
+    Oxigraph also compares the blank nodes of patterns and the inner nodes of paths. A sub-SELECT could hide those, but
+    would also cut the pattern off from an enclosing `GRAPH ?g`. So the count is that of a key for each solution.
+    """
+    if not isinstance(node, Select):
+        return
+    parts = (part for expression in node.expressions_outside_where for part in expression.subexpressions())
+    calls = (part for part in parts if isinstance(part, FunctionCall))
+    counts = [call for call in calls if call.name == "COUNT" and call.distinct and not call.arguments]
+    if not counts or not any(map(_may_hide_variables, walk(node.written_where))):
+        return
+    names = sorted(name for name in variables_in_scope(node.written_where) if not name.startswith("_:"))
+    values = " , ".join(_VALUE_OR_FAILURE_TEMPLATE.format(f"?{name}") for name in names)
+    key = values if len(names) == 1 else f"{SOLUTION_KEY_FUNCTION} ( {values} )"
+    for count in counts:
+        rewriter.replace_expression(count, f"COUNT( DISTINCT {key} )")
+
+
+def _may_hide_variables(node: TreeNode) -> bool:
+    """Check whether Oxigraph or the translation may add variables of its own for a node."""
+    if isinstance(node, TriplesBlock):
+        has_path = not all(isinstance(path, PredicatePath) for _, path, _ in node.triple_patterns)
+        return has_path or any(name.startswith("_:") for name in variables_in_scope(node))
+    return isinstance(node, FunctionCall) and node.name == "BNODE"
+
+
+def compute_solution_key(*terms: object) -> Literal:
+    """Return a literal that is the same only for the same terms. This is `SOLUTION_KEY_FUNCTION`."""
+    return Literal("\n".join(map(str, terms)))  # N-Triples escapes the line breaks in a term
 
 
 def rewrite_group_concat(expression: Expression, copier: OperandCopier) -> None:

@@ -130,7 +130,6 @@ final class Rewriter {
             var aggregates = new ArrayList<ExprAggregator>();
             var results = new VarExprList();
             for (ExprAggregator aggregate : op.getAggregators()) {
-                if (aggregate.getAggregator() instanceof AggCountDistinct) Tolerances.checkHiddenVariables(input);
                 Var unadjusted = Var.alloc(aggregate.getVar().getName() + "-unadjusted");
                 aggregates.add(new ExprAggregator(unadjusted, rewrite(aggregate.getAggregator())));
                 results.add(aggregate.getVar(), new Adjusted(new ExprVar(unadjusted)));

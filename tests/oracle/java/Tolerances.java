@@ -100,12 +100,6 @@ final class Tolerances {
         return hasAlternatives && allows("distinct-alternatives") ? new P_Distinct(path) : path;
     }
 
-    /** Notes whether the input of COUNT(DISTINCT *) has blank nodes or sequence paths. */
-    static void checkHiddenVariables(Op input) {
-        String algebra = input.toString();
-        if (allows("hidden-variables") && (algebra.contains("??") || algebra.contains("(seq "))) isUndetermined = true;
-    }
-
     /** Notes whether the pattern of `GRAPH ?g` has a MINUS whose sides need not share a bound variable. */
     static void checkMinusInGraph(Op pattern) {
         if (!allows("minus-in-graph")) return;

@@ -1,9 +1,12 @@
-"""Casts to integers and decimals keep the digits of doubles and floats."""
+"""Casts to integers and decimals keep the digits of doubles and floats, and derived types have their ranges."""
 
 from __future__ import annotations
 
 import pytest
-from support.stores import ask, embedded
+from support.equivalence import CheckedCore
+from support.stores import PROLOGUE, ask, embedded
+
+from triplewire.broker.model import Query, Update
 
 
 @pytest.mark.parametrize(
@@ -20,6 +23,18 @@ from support.stores import ask, embedded
         ("xsd:integer('1.5')", "-"),
         ("xsd:integer('12'@en)", "-"),
         ("xsd:integer(true)", "1"),
+        ("xsd:int('12')", "12"),
+        ("xsd:int('1.5')", "-"),
+        ("xsd:int(2147483647.9)", "2147483647"),
+        ("xsd:int(2147483648)", "-"),
+        ("xsd:byte(-128)", "-128"),
+        ("xsd:byte(-129)", "-"),
+        ("xsd:long('-9223372036854775808')", "-9223372036854775808"),
+        ("xsd:unsignedLong(9223372036854775807)", "9223372036854775807"),
+        ("xsd:unsignedLong(-1)", "-"),
+        ("xsd:positiveInteger(0.5)", "-"),
+        ("xsd:negativeInteger(-1)", "-1"),
+        ("xsd:int(xsd:short(xsd:byte(xsd:unsignedByte(COUNT(*)))))", "1"),
         (r"<http://www.w3.org/2001/XMLSchema#\u0069nteger>(3.6e6)", "3600000"),
     ],
 )
@@ -38,3 +53,20 @@ def test_cast_of_a_product_is_the_same_if_the_product_cannot_be_copied(cast):
 def test_cast_with_a_relative_iri_is_exact():
     query = "BASE <http://www.w3.org/2001/XMLSchema> SELECT (<#integer>(3.6e6) AS ?value) {}"
     assert ask(embedded(), query) == ["3600000"]
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT ?s (xsd:byte(?v) AS ?n) { ?s :p ?v }",
+        "SELECT ?s { ?s :p ?v FILTER(<http://www.w3.org/2001/XMLSchema#byte>(?v) > 1) }",
+        "SELECT (SUM(xsd:int(?v)) AS ?n) { ?s :p ?v }",
+        "SELECT ?s { ?s :p ?v } ORDER BY DESC(xsd:long(?v)) LIMIT 1",
+    ],
+)
+def test_subscription_casts_to_derived_types(query):
+    core = CheckedCore()
+    assert core.take(Query(PROLOGUE + query))
+    for text in ["INSERT DATA { :a :p '7' }", "INSERT DATA { :b :p 300 . :c :p 2.5e0 }", "DELETE WHERE { :a :p ?v }"]:
+        assert core.take(Update(PROLOGUE + text))
+    assert core.tally.changed.total() >= 2

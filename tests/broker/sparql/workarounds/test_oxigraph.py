@@ -29,6 +29,7 @@ FAULTS = [
     ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
     ("casts", "SELECT (xsd:integer(3.6e6) AS ?n) {}", ["3600000"]),
     ("casts", "SELECT (xsd:decimal(1234.5e0) AS ?n) {}", ["1234.5"]),
+    ("casts", "SELECT (xsd:int(3.6e6) AS ?n) (xsd:byte(128) AS ?m) {}", ["3600000 -"]),
     ("columns", "SELECT * { VALUES (?b ?a) { (1 2) } }", ["1 2"]),
     ("columns", "SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m) {}", ["1 2"]),
     ("columns", "SELECT ?m (COUNT(*) AS ?count) { ?s :n ?n } GROUP BY (?n AS ?m)", ["1 1"]),
@@ -37,6 +38,7 @@ FAULTS = [
     ("functions", "SELECT (:a IN () AS ?in) {}", ["false"]),
     ("functions", "SELECT (COUNT(?v + 1) AS ?n) { VALUES ?v { 1 'n/a' } }", ["1"]),
     ("functions", "SELECT (COUNT(DISTINCT ?v + 1) AS ?n) { VALUES ?v { 1 1 2 'n/a' } }", ["2"]),
+    ("functions", "SELECT (COUNT(DISTINCT *) AS ?n) { GRAPH ?g { ?s :to [] } }", ["2"]),
     ("functions", "SELECT (GROUP_CONCAT(DISTINCT ?v) AS ?text) { VALUES ?v { 1 1 } }", ["1"]),
     ("functions", "SELECT (LANG(GROUP_CONCAT('a'@en)) AS ?language) {}", [""]),
     ("functions", "SELECT (GROUP_CONCAT(1) AS ?text) {}", ["1"]),
@@ -66,7 +68,7 @@ def store():
 def ask_oxigraph(store, query):
     try:
         rows = store.dataset.store.query(PROLOGUE + query, prefixes=STANDARD_PREFIXES)
-    except SyntaxError:
+    except (SyntaxError, RuntimeError):
         return None
     return sorted(" ".join(getattr(term, "value", "-") for term in row) for row in rows)
 
