@@ -89,6 +89,7 @@ def parse_selection(
     end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
     if start_us > end_us:
         raise MalformedRequest("the parameter from is later than to")
+    _check_rounded_range(parameters)
     last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
     if "at" in parameters:
         end_us = _parse_time(parameters, "at", now, MAX_TIME_US) + 1
@@ -101,6 +102,7 @@ def parse_selection(
         start_us=start_us,
         end_us=end_us,
         relative_to_us=to_microseconds(now) if is_relative else None,
+        zone=zone,
         last_count=last_count,
         aggregates=_parse_aggregates(parameters) or (() if intervals is None else DEFAULT_AGGREGATES),
         intervals=intervals,
@@ -115,6 +117,20 @@ def parse_selection(
     )
     _check_selection(selection)
     return selection
+
+
+def _check_rounded_range(parameters: UrlParameters) -> None:
+    """Refuse the same rounded time at both ends, which in Grafana is a whole period, but here is always empty.
+
+    The texts are compared, because a range such as `now/w` to `now/d` is valid, although it is empty on Mondays.
+    """
+    start = parameters.get_single("from") or ""
+    _, slash, unit = start.rpartition("/")
+    if slash and unit.isalpha() and start == parameters.get_single("to"):
+        raise MalformedRequest(
+            f"the range from {start} to {start} is always empty, because both ends round down; "
+            f"for the whole period, end the range at {start}+1{unit}"
+        )
 
 
 def _check_selection(selection: Selection) -> None:

@@ -7,6 +7,7 @@ import sqlite3
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, tzinfo
 from itertools import cycle
 from typing import NamedTuple, TypeAlias
 
@@ -56,6 +57,7 @@ class Selection:
     Attributes:
         key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
         relative_to_us: The time from which relative times were counted, or None if there were none.
+        zone: The time zone of the read.
         last_count: The number of newest points to take from each key's range.
         aggregates: The names of the aggregates to compute. Without any, the rows are single points.
         intervals: The intervals to aggregate over, or None for the whole range.
@@ -73,6 +75,7 @@ class Selection:
     start_us: int = MIN_TIME_US
     end_us: int = MAX_TIME_US
     relative_to_us: int | None = None
+    zone: tzinfo = UTC
     last_count: int | None = None
     aggregates: tuple[str, ...] = ()
     intervals: Intervals | None = None

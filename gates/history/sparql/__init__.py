@@ -6,7 +6,7 @@
 Theory of operation. Such a *clause* means the table that the same read of /history returns, joined at the clause's
 place. The scheduler passes each query that may have one to `runner`, which takes four steps:
 
-1. `clauses` finds the clauses, and turns each into the parameters of a read.
+1. `clauses` finds the clauses, and turns each into the parameters of a read. `shifted_times` speeds up their joins.
 2. `narrowing` builds a *keys query* from the patterns around a clause. Its results include each key that can affect the
    answer, so no others need to be read.
 3. The histories are read, each from one snapshot.

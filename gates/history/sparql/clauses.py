@@ -23,6 +23,7 @@ from triplewire.gates.history.parameters import parse_selection
 from triplewire.gates.http.parameters import UrlParameters
 
 from .narrowing import KeysQueryBuilder
+from .shifted_times import mark_shifted_times
 
 # The other parameters of a read are not offered: they would truncate the table, or duplicate features of SPARQL.
 _PARAMETERS = ("from", "to", "at", "last", "every", "align", "fill", "max_hold", "restarts", "timezone", "combine")
@@ -73,6 +74,11 @@ class Clause:
             self.variables[column] = value
             self._column_properties.append(property_)
 
+    @property
+    def time_variables(self) -> set[str]:
+        """The variables that take a row's time."""
+        return {variable for column, variable in self.variables.items() if column in {"time", "local_time"}}
+
     def check_name(self, readable_names: Collection[str]) -> None:
         """Raise `SparqlSyntaxError` unless the clause names one of these histories."""
         if self.name not in readable_names:
@@ -102,7 +108,7 @@ class Clause:
             selection = parse_selection(parameters, key_variables, max_hold_us, restarts, now_us)
         except MalformedRequest as error:
             raise self._build_error(error.description) from error
-        columns = dict.fromkeys([*list_columns(selection, key_columns), *AGGREGATES])
+        columns = dict.fromkeys([*list_columns(selection, key_columns), "local_time", *AGGREGATES])
         for property_ in self._column_properties:
             self._check_property(property_, "a variable", columns)
         return selection
@@ -143,6 +149,7 @@ def split_query(sparql: str, defaults: Prologue) -> SplitQuery:
     builder = KeysQueryBuilder(parsed)
     clauses: list[Clause] = []
     changes = []
+    time_variables_by_offset = {}
     for node in tree.walk(parsed.syntax_tree, services=False):
         if isinstance(node, tree.Service) and node.endpoint.startswith(f"<{HISTORY}"):
             if len(clauses) == _MAX_CLAUSES:
@@ -151,6 +158,9 @@ def split_query(sparql: str, defaults: Prologue) -> SplitQuery:
             placeholder = format_placeholder(len(clauses), clause.variables.values())
             changes.append((node.start_offset, node.group_pattern.end_offset, placeholder))
             clauses.append(clause)
+            time_variables_by_offset[node.start_offset] = clause.time_variables
+        elif isinstance(node, tree.GroupGraphPattern):  # the walk has already passed the group's clauses
+            changes += mark_shifted_times(sparql, node, time_variables_by_offset)
     return SplitQuery(replace_text_spans(sparql, sorted(changes)), clauses)
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime, timedelta, timezone, tzinfo
+from functools import cache
 from typing import NamedTuple
 
 from pyoxigraph import Triple
@@ -15,10 +17,12 @@ from triplewire.broker.history.read.pages import MAX_RESPONSE_CHARS, PageReader
 from triplewire.broker.history.read.reading import MAX_ROWS, HistorySnapshot, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.tables import format_rows
+from triplewire.broker.values.zones import MAX_XSD_OFFSET
 from triplewire.gates.history.parameters import format_periods
 
 from .clauses import Clause
 
+_MINUTE = timedelta(minutes=1)
 _TOO_LARGE_MESSAGE = (
     f"the query reads more than {MAX_ROWS} rows or {MAX_RESPONSE_CHARS} characters from histories; "
     "use a shorter range or fewer keys, or aggregates such as h:mean with a longer h:every"
@@ -36,7 +40,7 @@ class Read(NamedTuple):
         """Return the keys queries that may narrow the read, by the position of their column in the key."""
         selection = self.selection
         is_whole_history = selection.aggregates and selection.intervals is None and selection.start_us == MIN_TIME_US
-        if is_whole_history and "time" in self.clause.variables:
+        if is_whole_history and self.clause.time_variables:
             return {}  # `time` is then the earliest time among the keys that are read, so narrowing would change it
         return {
             position: self.clause.keys_queries[column]
@@ -82,9 +86,35 @@ def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Ter
     if page.missing_periods:
         raise IncompleteRange(
             f"the history {read.clause.name} lacks the points of {format_periods(page.missing_periods)} at this "
-            "broker; choose another range with h:from and h:to"
+            "broker; choose another range with h:from and h:to. If this broker is a follower or a replica that joined "
+            "later, ask the leader or an older replica, or copy the history's file from there"
         )
-    return format_rows(page.tsv, read.clause.variables)
+    tsv = page.tsv
+    if "local_time" in read.clause.variables:
+        tsv = _add_local_times(tsv, selection.zone)
+    return format_rows(tsv, read.clause.variables)
+
+
+def _add_local_times(tsv: str, zone: tzinfo) -> str:
+    """Add the column `local_time`, which has each row's time with the zone's offset at that time."""
+    header, *lines, _ = tsv.split("\n")
+    position = header.split("\t").index("?time")
+    convert = cache(_convert_to_zone)  # all keys have the same intervals
+    new_lines = [f"{header}\t?local_time\n"]
+    for line in lines:
+        local_time = convert(line.split("\t")[position], zone)
+        new_lines.append(f"{line}\t{local_time}\n")
+    return "".join(new_lines)
+
+
+def _convert_to_zone(literal: str, zone: tzinfo) -> str:
+    _, text, datatype_suffix = literal.split('"')
+    moment = datetime.fromisoformat(text)
+    offset = moment.astimezone(zone).utcoffset() or timedelta()
+    # XSD cannot express some historical offsets. Rounding up to whole minutes keeps a midnight in its day.
+    offset += -offset % _MINUTE
+    offset = min(max(offset, -MAX_XSD_OFFSET), MAX_XSD_OFFSET)
+    return f'"{moment.astimezone(timezone(offset)).isoformat()}"{datatype_suffix}'
 
 
 def _check_age(read: Read, now_us: int) -> None:

@@ -45,3 +45,24 @@ def test_zone_can_be_an_offset(zone, offset):
 def test_unclear_time_is_refused(text):
     with pytest.raises(MalformedRequest):
         parse_start(text)
+
+
+def measure_range_in_days(start, end):
+    monday_us = int(datetime.fromisoformat("2026-06-01T00:00Z").timestamp()) * 10**6
+    selection = parse_selection(UrlParameters([("from", start), ("to", end)]), ["sensor"], now_us=monday_us)
+    return (selection.end_us - selection.start_us) / (86400 * 10**6)
+
+
+@pytest.mark.parametrize(("text", "days"), [("now-1d/d", 1), ("now/w", 7), ("now-1M/M", 31)])
+def test_same_rounded_time_at_both_ends_is_refused_with_the_right_end(text, days):
+    with pytest.raises(MalformedRequest) as refusal:
+        measure_range_in_days(text, text)
+    (suggestion,) = {word for word in refusal.value.description.split() if word.startswith("now")} - {text}
+    assert measure_range_in_days(text, suggestion) == days
+
+
+@pytest.mark.parametrize(
+    ("start", "end"), [("now/d", "now"), ("now/w", "now/d"), ("now", "now"), ("2026-05-02", "2026-05-02")]
+)
+def test_other_empty_range_is_valid(start, end):
+    assert measure_range_in_days(start, end) == 0

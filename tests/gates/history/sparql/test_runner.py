@@ -73,6 +73,35 @@ def test_clause_has_the_rows_of_the_same_read(broker):
     )
 
 
+@pytest.mark.parametrize(
+    ("properties", "times"),
+    [
+        ("", ["2025-10-26T02:30:00+01:00", "2025-10-26T02:30:00+02:00", "2025-11-01T00:00:00.5+01:00"]),
+        ("h:every 'P1M' ; h:combine 'sum'", ["2025-10-01T00:00:00+02:00", "2025-11-01T00:00:00+01:00"]),
+        ("h:every '1w' ; h:align 'calendar'", ["2025-10-20T00:00:00+02:00", "2025-10-27T00:00:00+01:00"]),
+        ("h:last 1", ["2025-11-01T00:00:00.5+01:00"]),
+        ("h:from '1880-01-01' ; h:count ?n", ["1880-01-01T00:00:32+00:54"]),
+        ("h:to '2020-01-01' ; h:count ?n", []),
+    ],
+)
+def test_local_time_is_the_same_moment_in_the_zone(broker, properties, times):
+    readings = ["2025-10-26T00:30:00Z", "2025-10-26T01:30:00Z", "2025-10-31T23:00:00.5Z"]
+    backfill(broker, "observations", [("local", time, 1) for time in readings])
+    clause = f"[] h:key :local ; h:timezone 'Europe/Berlin' ; h:time ?t ; h:local_time ?l ; {properties}"
+    rows = select(broker, f"SELECT ?l (?l = ?t AS ?same) {{ SERVICE h:observations {{ {clause} }} }}")
+    assert rows == [(time, "true") for time in times]
+
+
+@pytest.mark.parametrize("peak", ["21", "21.3", "21.3e0", '"21.3"^^xsd:float'])
+def test_filter_finds_the_reading_with_the_maximum(broker, peak):
+    key = f"peak{len(peak)}"
+    for value in (1, peak, 2):
+        set_value(broker, key, value)
+    maximum = f"SERVICE h:values {{ [] h:key :{key}, ?s ; h:max ?max }}"
+    text = f"SELECT ?s {{ {maximum} {CLAUSE} FILTER(xsd:double(STR(?v)) = ?max) }}"
+    assert select(broker, text) == [(key,)]
+
+
 def test_repeated_query_sees_each_returned_update_and_its_exact_term(broker):
     text = "SELECT ?v { :term :value ?v SERVICE h:values { [] h:key :term ; h:last 1 ; h:value ?v } }"
     texts = [r'"\") } NOW() \\u0022 \\1 \t\n\r\u2028"', '"_:b"', '"SERVICE h:values { }"', '""', '"on"@en']
@@ -125,8 +154,9 @@ def test_other_patterns_narrow_the_keys(broker, pattern):
     assert select(broker, f"SELECT DISTINCT ?s {{ {pattern.replace('CLAUSE', clause)} }}") == [("new",)]
 
 
-def test_narrowing_does_not_move_the_start_of_a_whole_history(broker):
-    text = "SELECT ?t { ?s :in :lab SERVICE h:observations { [] h:key ?s ; h:time ?t ; h:count ?n } }"
+@pytest.mark.parametrize("column", ["time", "local_time"])
+def test_narrowing_does_not_move_the_start_of_a_whole_history(broker, column):
+    text = f"SELECT ?t {{ ?s :in :lab SERVICE h:observations {{ [] h:key ?s ; h:{column} ?t ; h:count ?n }} }}"
     assert select(broker, text) == [("2001-01-01T00:00:00Z",)]
 
 
