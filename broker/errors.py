@@ -23,6 +23,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           KeysChanged                      internal: the broker reads the histories again
           IdempotencyKeyOutOfOrder         a numbered idempotency key is lower than the last one
           UpdateRefused                    a pattern in `refuse` of a named update matches; nothing has changed
+          RefusalUndecided                 a comparison in such a pattern fails; nothing has changed
         Gone                          410
         PreconditionFailed            412  If-Match or If-None-Match; nothing has changed
         RequestTooLarge               413
@@ -226,6 +227,12 @@ class UpdateRefused(Conflict):
     """A pattern in `refuse` of a named update has a match. The description is the reason that the settings give."""
 
     code = "refused"
+
+
+class RefusalUndecided(Conflict):
+    """A pattern in `refuse` may have a match, but a comparison fails. The description names the rule, and no value."""
+
+    code = "refusal_undecided"
 
 
 class IdempotencyKeyReused(RequestError):

@@ -14,7 +14,7 @@ from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.elements import ElementPlan, plan_elements
 from triplewire.broker.update.pieces import plan_in_pieces
 from triplewire.broker.update.planners import build_update_planners
-from triplewire.broker.update.refusals import check_refusals
+from triplewire.broker.update.refusals import RefusalChecker
 from triplewire.broker.update.snapshots import plan_snapshot
 from triplewire.broker.update.split import SplitUpdateText
 
@@ -39,16 +39,17 @@ class UpdatePlanning:
         planners = build_update_planners(sparql_config, limits, evaluator, partial(FigureReader, figure_supply))
         self._fast_planners = planners[:-1]
         self._prepared_planner, self._general_planner = planners[-2:]
+        self._refusal_checker = RefusalChecker(self._prepared_planner, self._general_planner, sparql_config, limits)
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
         """Return the change that an update asks for, from the first planner that handles it.
 
         Raises:
-            UpdateRefused: One of the update's refusals matches.
+            UpdateRefused, RefusalUndecided: One of the update's refusals matches, or may match.
         """
         if update.refusals:
             with self._dataset.deleted_quad_tracker.measure_evaluation():
-                check_refusals(store, update, self._prepared_planner, self._general_planner)
+                self._refusal_checker.check(store, update)
         if update.planner is not None:
             return update.planner(store, self._pause)
         planners = self._fast_planners

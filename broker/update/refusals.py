@@ -3,6 +3,9 @@
 A pattern is the WHERE clause of a *trial update*, which inserts one triple with a new blank node. The planners compute
 its delta, which is never written, and which is empty exactly if the pattern has no match. So a pattern has the same
 meaning, limits and read rights as the WHERE clause of the update that it guards.
+
+The broker that applies the update rewrites the patterns (`refusal_patterns.py`). A follower forwards them as they were
+written, so its version does not matter.
 """
 
 from __future__ import annotations
@@ -11,10 +14,16 @@ from dataclasses import replace
 
 import pyoxigraph
 
-from triplewire.broker.errors import UpdateRefused
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.errors import MalformedRequest, RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Update
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.parser import parse_update
+from triplewire.broker.sparql.prologue import Prologue
 
 from .planners import UpdatePlanner
+from .refusal_patterns import PatternVersions, rewrite_pattern
+from .validation import validate_update
 
 _TRIAL_START = "INSERT { [] <urn:triplewire:matches> true } WHERE "
 
@@ -24,26 +33,63 @@ def build_trial_update(declarations: str, pattern: str) -> str:
     return f"{declarations} {_TRIAL_START}{{ {pattern}\n}}"  # the pattern may end with a comment
 
 
-def check_refusals(
-    store: pyoxigraph.Store, update: Update, prepared_planner: UpdatePlanner, general_planner: UpdatePlanner
-) -> None:
-    """Evaluate the refusals of an update in order.
+class RefusalChecker:
+    """The evaluator of refusals, with the planners of one store."""
 
-    Raises:
-        UpdateRefused: A pattern has a match.
-        BrokerError, CannotRunInline: A pattern could not be evaluated, as for the WHERE clause of any update.
-    """
-    rights = replace(update.rights, appendable_graphs=None, writable_graphs=None)
-    for reason, sparql in update.refusals:
-        trial = Update(sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=update.is_trusted)
-        delta = prepared_planner.compute_delta(store, trial)
-        if delta is None:
-            delta = general_planner.compute_delta(store, replace(trial, sparql=_limit_to_one_match(sparql)))
-        if delta:
+    def __init__(
+        self,
+        prepared_planner: UpdatePlanner,
+        general_planner: UpdatePlanner,
+        config: SparqlConfig,
+        limits: LimitsConfig,
+    ) -> None:
+        self._prepared_planner = prepared_planner
+        self._general_planner = general_planner
+        self._config = config
+        self._limits = limits
+
+    def check(self, store: pyoxigraph.Store, update: Update) -> None:
+        """Evaluate the refusals of an update in order.
+
+        Raises:
+            UpdateRefused: A pattern has a match.
+            RefusalUndecided: Whether a pattern has a match depends on a comparison that has failed.
+            BrokerError, CannotRunInline: A pattern could not be evaluated, as for the WHERE clause of any update.
+        """
+        rights = replace(update.rights, appendable_graphs=None, writable_graphs=None)
+        for reason, sparql in update.refusals:
+            trial = Update(sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=update.is_trusted)
+            # This planner declines dates and any comparison that fails, so it needs no rewriting.
+            delta = self._prepared_planner.compute_delta(store, trial)
+            if delta:
+                raise UpdateRefused(reason)
+            if delta is None:
+                self._check_versions(store, trial, reason)
+
+    def _check_versions(self, store: pyoxigraph.Store, trial: Update, reason: str) -> None:
+        certain, possible, is_monotone = self._rewrite(trial)
+        may_match = self._has_match(store, trial, possible)
+        if certain == possible or (is_monotone and not may_match):
+            has_match = may_match
+        else:
+            has_match = self._has_match(store, trial, certain)
+        if has_match:
             raise UpdateRefused(reason)
+        if may_match:
+            raise RefusalUndecided(
+                f'cannot check the rule "{reason}", because a comparison or calculation fails; '
+                "the values may have different types, or only one of two times may have a zone"
+            )
 
+    def _rewrite(self, trial: Update) -> PatternVersions:
+        validate_update(trial.sparql, trial, self._limits)
+        parsed = parse_update(trial.sparql, Prologue.get_cached(self._config.base_iri, self._config.prefixes))
+        match parsed.syntax_tree:
+            case [tree.ModifyUpdate(where=pattern)]:
+                return rewrite_pattern(parsed, pattern)
+        raise MalformedRequest("a forwarded refusal must be one update with a WHERE clause")
 
-def _limit_to_one_match(sparql: str) -> str:
-    """Rewrite a trial update so that Oxigraph stops at the first match. The prepared planner limits its own work."""
-    declarations, _, group = sparql.partition(_TRIAL_START)
-    return f"{declarations}{_TRIAL_START}{{ SELECT * {group} LIMIT 1 }}"
+    def _has_match(self, store: pyoxigraph.Store, trial: Update, pattern: str) -> bool:
+        declarations = trial.sparql.partition(_TRIAL_START)[0]
+        sparql = build_trial_update(declarations, f"SELECT * {pattern} LIMIT 1")
+        return bool(self._general_planner.compute_delta(store, replace(trial, sparql=sparql)))

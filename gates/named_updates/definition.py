@@ -76,12 +76,14 @@ class NamedUpdate:
         self._graphs_with_deletions = usage.graphs_with_deletions
         self._binder = UpdateBinder(*self.configured)
         self.warnings = [
-            f"{path} compares ?{variable}, but a comparison fails if only one of two times has a zone, and a rule then "
-            "finds no conflict; use the type xsd:dateTimeStamp, which requires a zone"
+            f"{path} compares ?{variable}, but a comparison fails if only one of two times has a zone; "
+            "use the type xsd:dateTimeStamp, which requires a zone"
             for variable, value_type in self._types.items()
             if value_type.may_compare_times_without_zone
         ]
         self.warnings += self._describe_matched_times(path)
+        for refusal in self._refusals:
+            self.warnings += refusal.describe_mistakes(usage, config)
 
     def _describe_matched_times(self, path: str) -> list[str]:
         """Return a warning for each time that a refusal looks up with a triple pattern."""

@@ -9,6 +9,7 @@ from triplewire.broker.errors import (
     IdempotencyKeyOutOfOrder,
     IdempotencyKeyReused,
     Overloaded,
+    RefusalUndecided,
     UpdateRefused,
     ValidationFailed,
 )
@@ -19,7 +20,13 @@ log = logging.getLogger("triplewire.gates.http")
 
 # These errors quote no data, or only that of readable graphs. A follower knows its leader's errors only by their code.
 _HARMLESS_CODES = frozenset(
-    {UpdateRefused.code, ValidationFailed.code, IdempotencyKeyOutOfOrder.code, IdempotencyKeyReused.code}
+    {
+        UpdateRefused.code,
+        RefusalUndecided.code,
+        ValidationFailed.code,
+        IdempotencyKeyOutOfOrder.code,
+        IdempotencyKeyReused.code,
+    }
 )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from triplewire.broker.config import Config
@@ -16,7 +16,7 @@ from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, check_example_syntax
 from triplewire.jsap.variable_scan import scan_variables
 
-from .text_checks import check_text
+from .text_checks import TextUsage, check_text
 
 
 class RefusalTemplate:
@@ -43,6 +43,8 @@ class RefusalTemplate:
         entry = update.profile.updates[update.id]
         variables = scan_variables(pattern).variable_names()
         self._bindings = {name: binding for name, binding in entry.forced_bindings.items() if name in variables}
+        self._free_variables = variables - self._bindings.keys()
+        self._setting = setting
         declarations = " ".join(token.text for token in tokens(entry.sparql[: end_of_declarations(entry.sparql)]))
         entry = replace(entry, sparql=build_trial_update(declarations, pattern), forced_bindings=self._bindings)
         trial = ConfiguredUpdate(replace(update.profile, updates={update.id: entry}), update.id)
@@ -57,9 +59,28 @@ class RefusalTemplate:
             raise InvalidSetting(setting, f"{reason!r}: {error}") from error
         self._binder = UpdateBinder(*trial)
 
+    def describe_mistakes(self, update_usage: TextUsage, config: Config) -> Iterator[str]:
+        """Yield a warning for each likely mistake that would keep the pattern from doing its job."""
+        start = f"{self._setting}: {self._reason!r}"
+        caller_variables = {"me", "caller", *(section.caller.removeprefix("?") for section in config.updates.values())}
+        for name in sorted(caller_variables & self._free_variables):
+            yield f'{start} has ?{name}, which matches anyone; set caller = "{name}", or else rename the variable'
+        reads_other_graph = update_usage.replaces_default_graph and not config.sparql.union_default_graph
+        if reads_other_graph and any(map(_reads_default_graph, self.usage.where_clauses)):
+            yield (
+                f"{start} reads the default graph, because the update's WITH or USING does not apply to it; "
+                "add GRAPH to the pattern, or else use GRAPH in the update"
+            )
+
     def bind(self, values: Mapping[str, object]) -> Refusal:
         """Fill in the values of a call. Raise `ValueError` if one is invalid."""
         return Refusal(self._reason, self._binder.bind({name: values[name] for name in self._bindings}).sparql)
+
+
+def _reads_default_graph(node: tree.TreeNode) -> bool:
+    if isinstance(node, tree.NamedGraphPattern | tree.Service):
+        return False
+    return isinstance(node, tree.TriplesBlock) or any(map(_reads_default_graph, tree.children_of(node)))
 
 
 def _check_braces(pattern: str) -> None:

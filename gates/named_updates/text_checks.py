@@ -39,6 +39,7 @@ class TextUsage(NamedTuple):
         deleting_variables: The variables whose values name graphs from which the update deletes.
         graphs_with_deletions: The constant graphs from which the update deletes, or None for a wildcard such as ALL.
         where_clauses: The WHERE clauses, with a marker IRI in place of each value.
+        replaces_default_graph: Whether an operation has WITH or USING.
     """
 
     read_variables: frozenset[str]
@@ -46,6 +47,7 @@ class TextUsage(NamedTuple):
     deleting_variables: frozenset[str]
     graphs_with_deletions: GraphSet
     where_clauses: list[tree.GroupGraphPattern]
+    replaces_default_graph: bool
 
 
 def check_text(configured: ConfiguredUpdate, config: SparqlConfig, optional_names: Collection[str]) -> TextUsage:
@@ -87,6 +89,7 @@ def check_text(configured: ConfiguredUpdate, config: SparqlConfig, optional_name
         frozenset(_select_variable_names(graphs)),
         _select_constant_graphs(graphs),
         where_clauses,
+        any(each.with_graph or each.using_graphs for each in operations if isinstance(each, ModifyOperation)),
     )
 
 

@@ -170,3 +170,18 @@ def test_order_of_the_patterns_counts_as_a_change_of_the_section(tmp_path):
     lines = ['refuse.a = "?s ?p 1"', 'refuse.b = "?s ?p 2"']
     first, second = (check_settings(load_settings(tmp_path, *each)) for each in (lines, lines[::-1]))
     assert first.shared_digests != second.shared_digests
+
+
+@pytest.mark.parametrize(
+    ("update", "pattern", "caller", "warning_count"),
+    [
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "", 1),
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "me", 0),
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?anyone }", "", 0),
+        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "FILTER EXISTS { ?b :slot ?slot }", "", 1),
+        ("INSERT { [] :slot ?slot } USING :g WHERE {}", "?b :slot ?slot", "", 1),
+        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "GRAPH :g { ?b :slot ?slot } FILTER(?slot > 1)", "", 0),
+    ],
+)
+def test_pattern_that_lacks_its_caller_or_its_graph_gets_a_warning(define, update, pattern, caller, warning_count):
+    assert len(define(update, SLOT, {"why": pattern}, caller=caller).by_name["u"].warnings) == warning_count
