@@ -232,8 +232,26 @@ class Permissions:
         sections += (entry.own_permissions for entry in table.entries_by_client_id.values())
         return [rights for _, rights in sections]
 
-    def warn_of_withheld_streams(self, source_graphs: Mapping[str, GraphSet], *, has_provider: bool) -> None:
-        """Log the sections that allow all streams by default, but not the graphs of some. The keys are stream names."""
+    def describe_role_reach(self, role: Role) -> list[str]:
+        """Return a warning if users have graphs of their own, and an invited person would reach all of those."""
+        _, rights = self.get_role_scopes_and_rights(role)
+        graph_sets = rights.readable_graphs, rights.appendable_graphs, rights.writable_graphs
+        if None not in graph_sets or not self.grants_own_graphs():
+            return []
+        return [
+            f"an invited {role.value} has access to the own graphs of all users; to prevent that, list the role's "
+            f'graphs in [groups.{role.data_role.value}] of the permissions, as in read = ["default", "self"]'
+        ]
+
+    def list_readers(self, *, has_provider: bool) -> dict[str, Rights]:
+        """Return the rights of all who may query or subscribe, by the name of their section."""
+        sections = self._list_client_sections(has_provider=has_provider)
+        sections["anonymous"] = self.anonymous_scopes_and_rights or _NO_PERMISSIONS
+        for role in (Role.VIEWER, Role.EDITOR):
+            sections[f"groups.{role.value}"] = self.get_role_scopes_and_rights(role)
+        return {name: rights for name, (scopes, rights) in sections.items() if scopes & {Scope.QUERY, Scope.SUBSCRIBE}}
+
+    def _list_client_sections(self, *, has_provider: bool) -> dict[str, ScopesAndRights]:
         table = self._parsed_permissions
         sections = {"default": table.default_permissions}
         if has_provider:  # otherwise a group applies only through a client's section
@@ -241,6 +259,11 @@ class Permissions:
         for name, entry in table.entries_by_client_id.items():
             groups = (table.permissions_by_group[group] for group in entry.groups)
             sections[f"clients.{name}"] = _merge_permissions([entry.own_permissions, *groups])
+        return sections
+
+    def warn_of_withheld_streams(self, source_graphs: Mapping[str, GraphSet], *, has_provider: bool) -> None:
+        """Log the sections that allow all streams by default, but not the graphs of some. The keys are stream names."""
+        sections = self._list_client_sections(has_provider=has_provider)
         sections_by_streams: dict[tuple[str, ...], list[str]] = {}
         for section, (_, rights) in sections.items():
             streams = tuple(name for name, graphs in source_graphs.items() if not rights.may_consume(name, graphs))

@@ -26,7 +26,7 @@ from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.store_modes import check_store_mode, describe_unset_store_modes
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .login_checks import check_logins
+from .login_checks import check_logins, check_permissions
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,13 @@ def check_settings(config: Config) -> CheckedSettings:
         with problems.collect():
             _check_stream(config, name, stream)
             check_store_mode(name, streams)
+    permissions = check_permissions(config, problems)
     check_logins(config, problems)
     problems.raise_if_any()
+    if permissions is not None:
+        from .private_data import describe_spreading_data
+
+        problems.warnings += describe_spreading_data(config, sections, permissions)
     warnings = (
         *problems.warnings,
         *describe_undeclared_prefixes(config),

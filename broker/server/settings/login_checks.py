@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
@@ -12,6 +13,9 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ClientError, ConfigError, InvalidSetting, StoreError
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.gates.tls import create_server_context
+
+if TYPE_CHECKING:
+    from triplewire.broker.security.permissions import Permissions
 
 
 def check_logins(config: Config, problems: ProblemCollector) -> None:
@@ -38,6 +42,27 @@ def check_logins(config: Config, problems: ProblemCollector) -> None:
                 _check_authority_file(setting, file)
 
 
+def check_permissions(config: Config, problems: ProblemCollector) -> Permissions | None:
+    """Read the permissions file, and record its problems. Return None if no file applies, or if it is invalid."""
+    file = config.security.permissions
+    if not (config.security.enabled and file):
+        return None
+    from triplewire.broker.security.permissions import Permissions
+    from triplewire.broker.security.roles import Role
+
+    permissions = None
+    with problems.collect():
+        permissions = Permissions(Path(file), select_source_graphs(config), prefixes=config.sparql.prefixes)
+        problems.warnings += permissions.warnings
+        if permissions.grants_own_graphs():
+            problems.warnings += describe_omitted_own_graphs(config)
+        for role in (Role.VIEWER, Role.EDITOR):
+            problems.warnings += permissions.describe_role_reach(role)
+        for name in sorted(permissions.list_granted_updates().difference(config.updates, [ACKNOWLEDGE_UPDATE_NAME])):
+            problems.warnings.append(f"{file}: `run` lists {name!r}, but there is no [updates.{name}]")
+    return permissions
+
+
 def _check_security(config: Config, problems: ProblemCollector) -> None:
     from triplewire.broker.security.cluster_key import ClusterKey
     from triplewire.broker.security.permissions import Permissions
@@ -46,20 +71,6 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
     from triplewire.broker.security.secrets import check_hash_cost
 
     security = config.security
-    if security.permissions:
-        with problems.collect():
-            permissions = Permissions(
-                Path(security.permissions), select_source_graphs(config), prefixes=config.sparql.prefixes
-            )
-            problems.warnings += permissions.warnings
-            if permissions.grants_own_graphs():
-                problems.warnings += describe_omitted_own_graphs(config)
-            for name in sorted(
-                permissions.list_granted_updates().difference(config.updates, [ACKNOWLEDGE_UPDATE_NAME])
-            ):
-                problems.warnings.append(
-                    f"{security.permissions}: `run` lists {name!r}, but there is no [updates.{name}]"
-                )
     with problems.collect():
         RegistrationPolicy(security, Permissions())
     with problems.collect():

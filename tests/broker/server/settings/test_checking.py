@@ -296,7 +296,10 @@ def test_settings_and_reads_of_a_history_accept_each_spelling_of_a_duration(relo
         ('[anonymous]\nread = ["*"]', ["anonymous.scopes"]),
         ('[anonymous]\nread = ["*"]\nscopes = ["query"]', []),
         ("[anonymous]\nread = []", []),
-        ('[default]\nread = ["self", "urn:x:*"]\nwrite = ["urn:triplewire:user:*"]', ["urn:x:*", '"self"']),
+        (
+            '[default]\nread = ["self", "urn:x:*"]\nwrite = ["urn:triplewire:user:*"]',
+            ["urn:x:*", '"self"', "groups.viewer", "groups.editor"],
+        ),
         ('[anonymous]\nrun = ["move"]\n[default]\nrun = ["*"]', []),
         ('[anonymous]\nrun = ["a"]\n[default]\nrun = ["b"]', ["updates.a", "updates.b"]),
         ('[clients.ann]\nrun = ["move", "a"]\n[groups.editor]\nrun = ["a", "b"]', ["updates.a", "updates.b"]),

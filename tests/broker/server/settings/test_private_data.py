@@ -1,0 +1,72 @@
+"""The warnings about settings that hand private data to other users."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from triplewire.broker.config import load
+from triplewire.broker.server.settings.checking import check_settings
+
+ALARM = '[alarms.a]\nquery = "SELECT * { GRAPH <urn:private> { ?s <urn:p> ?v } }"\nkey = "s"\nwhen = "?v > 1"\n'
+TRIGGER = '[triggers.a]\nupdate = "%s WHERE { GRAPH <urn:private> { ?s <urn:p> ?v } }"\n'
+SUMMARY = '[summaries.a]\nquery = "CONSTRUCT { ?s <urn:q> ?v } WHERE { %s }"\n'
+HISTORY = '[history.h]\nquery = "SELECT * { GRAPH <urn:private> { ?s <urn:p> ?v } }"\nkey = ["s"]\nvalue = "v"\n'
+CLAUSE = "SERVICE h:h { [] h:key ?s ; h:max ?v }"
+READER = '[clients.ann]\nscopes = ["query"]\nread = ["default", "urn:shared", "urn:triplewire:summary:a"]\n'
+
+
+def list_warnings(folder, settings, permissions):
+    (folder / "permissions.toml").write_text(permissions)
+    common = 'store.data = "data"\nsparql.prefixes.h = "urn:triplewire:history:"\n'
+    (folder / "broker.toml").write_text(
+        f'{common}[security]\nenabled = true\npermissions = "permissions.toml"\n{settings}'
+    )
+    return check_settings(load(folder / "broker.toml", environment={})).warnings
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ALARM,
+        ALARM + 'graph = "<urn:shared>"',
+        TRIGGER % "INSERT { ?s <urn:q> ?v }",
+        TRIGGER % "WITH <urn:shared> INSERT { ?s <urn:q> ?v }",
+        TRIGGER % "INSERT { GRAPH ?s { ?s <urn:q> ?v } }",
+        SUMMARY % "GRAPH <urn:private> { ?s <urn:p> ?v }",
+        SUMMARY % CLAUSE + HISTORY,
+    ],
+)
+def test_copy_gets_a_warning_unless_its_readers_may_read_the_source(tmp_path, settings):
+    (warning,) = list_warnings(tmp_path, settings, READER)
+    assert settings[1 : settings.index("]")] in warning
+    assert "clients.ann" in warning
+    assert not list_warnings(tmp_path, settings, f'{READER}groups = ["g"]\n[groups.g]\nread = ["urn:private"]')
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ALARM + 'graph = "<urn:private>"',
+        TRIGGER % "WITH <urn:private> INSERT { ?s <urn:q> ?v }",
+        TRIGGER.replace("<urn:private>", "?g") % "INSERT { GRAPH ?g { ?s <urn:q> ?v } }",
+    ],
+)
+def test_data_that_stays_private_gets_no_warning(tmp_path, settings):
+    assert not list_warnings(tmp_path, settings, READER)
+
+
+@pytest.mark.parametrize("section", ["default", "anonymous", "groups.viewer"])
+def test_each_kind_of_reader_counts(tmp_path, section):
+    permissions = f'[{section}]\nscopes = ["subscribe"]\nread = ["default"]'
+    (warning,) = list_warnings(tmp_path, ALARM.replace("<urn:private>", "?g"), permissions)
+    assert f"[{section}]" in warning
+
+
+def test_example_in_the_manual_is_safe_because_it_limits_the_roles(tmp_path):
+    page = (Path(__file__).parents[4] / "docs/run/security.md").read_text()
+    example = next(block for block in re.findall(r"```toml\n(.*?)```", page, re.DOTALL) if '"self"' in block)
+    assert not list_warnings(tmp_path, "", example)
+    viewer, editor = list_warnings(tmp_path, "", example.partition("[groups.viewer]")[0])
+    assert "groups.viewer" in viewer
+    assert "groups.editor" in editor
