@@ -87,17 +87,22 @@ def choose_partitioning_from_sample(
         return SubjectRangePartitioning()
     size = merger.measure_record()
     sizes = sample.dataframe.select(SUBJECT_COLUMN, size.alias("size"), F.xxhash64(QUADS_COLUMN).alias("hash"))
+    # The first records of a sample that is too large could all belong to a few sensors, so they are drawn at random.
+    rows = sizes.withColumn("rank", F.rand(seed=1)).orderBy("rank").take(_MAX_SAMPLED_RECORDS)
+    fraction = sample.sampled_fraction
+    if len(rows) == _MAX_SAMPLED_RECORDS:
+        fraction *= rows[-1]["rank"]
     subjects = []
     sampled_bytes = 0
     hashes_by_subject: defaultdict[str, set[int]] = defaultdict(set)
-    for row in sizes.limit(_MAX_SAMPLED_RECORDS).collect():
+    for row in rows:
         if row["size"] is None or row[SUBJECT_COLUMN] is None:
             continue
         subjects.append(row[SUBJECT_COLUMN])
         sampled_bytes += row["size"]
         hashes_by_subject[row[SUBJECT_COLUMN]].add(row["hash"])
-    part_count = ceil(sampled_bytes / sample.sampled_fraction / part_bytes)
-    if sampled_bytes / sample.sampled_fraction > _MIN_BYTES_WORTH_PARTITIONING * cores:
+    part_count = ceil(sampled_bytes / fraction / part_bytes)
+    if sampled_bytes / fraction > _MIN_BYTES_WORTH_PARTITIONING * cores:
         part_count = max(part_count, cores)
     large_subjects = sorted(
         subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS

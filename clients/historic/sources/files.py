@@ -47,7 +47,11 @@ _ASSUMED_COMPRESSION_RATIO: Final = 6
 _GLOB_WILDCARD_REGEX: Final = re.compile(r"[\[{*?]")
 _URI_SCHEME_REGEX: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+:")
 _GLOB_SPECIAL_CHARACTER_REGEX: Final = re.compile(r"[\[\]{}*?\\]")
-_SAMPLED_BYTE_RANGE_COUNT: Final = 32
+# In a sorted source, all lines between two sampled ranges go to one part, so a larger source needs more ranges.
+_BYTES_PER_SAMPLED_RANGE: Final = 2 << 20
+_MIN_SAMPLED_RANGES: Final = 32
+_MAX_SAMPLED_RANGES: Final = 2048
+_GOLDEN_RATIO: Final = (1 + 5**0.5) / 2
 # Extra bytes to read, because a line that starts in a sampled range may end after it.
 _EXTRA_BYTES_TO_FINISH_LINE: Final = 4 << 10
 
@@ -243,37 +247,50 @@ def _get_file_length(spark: SparkSession, uri: str) -> int:
 def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, charset: str) -> DataFrame | None:
     """Return about `fraction` of all lines as a frame that needs no Spark task, or None if the files cannot be sampled.
 
-    The sample consists of the lines that start in a few evenly spaced byte ranges; nothing else is read. The
-    frame has the column `value`, and dummy values for the location columns of `read_text_lines`.
+    The sample consists of the lines that start in some byte ranges; nothing else is read. The frame has the columns
+    of `read_text_lines`. The file is the true one, because a mapping can read its name, but all positions are 0.
     """
     if any(has_compressed_suffix(uri) for uri in uris):
         return None
-    ends = list(accumulate(estimate_file_sizes(spark, uris).values()))
-    distance = ends[-1] / _SAMPLED_BYTE_RANGE_COUNT
-    ranges = []
-    for number in range(_SAMPLED_BYTE_RANGE_COUNT):
-        start = int(distance * (number + (1 - fraction) / 2))
-        file_index = bisect_right(ends, start)
-        if file_index < len(ends):
-            ranges.append((uris[file_index], start - (ends[file_index - 1] if file_index else 0)))
-    length = int(distance * fraction)
+    ranges = list(_choose_byte_ranges(estimate_file_sizes(spark, uris), fraction))
     try:
-        chunks = _read_byte_ranges(spark, ranges, length)
+        chunks = _read_byte_ranges(spark, ranges)
     except Py4JJavaError:
         return None
     lines = [
-        line.decode(charset, "replace")
-        for (_, start), chunk in zip(ranges, chunks, strict=True)
+        f"{uri}\t{line.decode(charset, 'replace')}"
+        for (uri, start, length), chunk in zip(ranges, chunks, strict=True)
         for line in _extract_lines_in_byte_range(chunk, length, is_first=start == 0)
     ]
     if not lines:
         return None
-    dummy_location = [F.lit(0).cast("bigint").alias(name) for name in (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)]
-    return create_dataframe_from_lines(spark, lines).select("value", F.lit("").alias(FILE_URI_COLUMN), *dummy_location)
+    cells = F.split("value", "\t", 2)
+    position = [F.lit(0).cast("bigint").alias(name) for name in (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)]
+    frame = create_dataframe_from_lines(spark, lines)
+    return frame.select(cells[1].alias("value"), cells[0].alias(FILE_URI_COLUMN), *position)
 
 
-def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], length: int) -> list[bytes]:
-    """Read `length` bytes at each (file URI, offset) in `ranges`, plus one byte before and enough to end a line.
+def _choose_byte_ranges(sizes: Mapping[str, int], fraction: float) -> Iterator[tuple[str, int, int]]:
+    """Yield the URI, offset and length of ranges that are spread over the files, and cover `fraction` of them."""
+    uris = list(sizes)
+    file_starts = [0, *accumulate(sizes.values())]
+    total_bytes = file_starts[-1]
+    count = min(max(_MIN_SAMPLED_RANGES, total_bytes // _BYTES_PER_SAMPLED_RANGE), _MAX_SAMPLED_RANGES)
+    distance = total_bytes / count
+    for number in range(count):
+        # With equal distances, the ranges could hit the same sensor in each of many similar files.
+        shift = (number * _GOLDEN_RATIO) % 1 * (1 - fraction)
+        start = int(distance * (number + shift))
+        end = min(start + int(distance * fraction), total_bytes)
+        while start < end:
+            index = bisect_right(file_starts, start) - 1
+            length = min(end, file_starts[index + 1]) - start
+            yield uris[index], start - file_starts[index], length
+            start += length
+
+
+def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int, int]]) -> list[bytes]:
+    """Read each (file URI, offset, length) in `ranges`, plus one byte before and enough to end a line.
 
     All data comes in one Py4J response, because each response is slow.
     """
@@ -281,7 +298,7 @@ def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], le
     copy = jvm.org.apache.commons.io.IOUtils.copyLarge
     buffer = jvm.java.io.ByteArrayOutputStream()
     ends = [0]
-    for uri, start in ranges:
+    for uri, start, length in ranges:
         file_system, path = open_hadoop_path(spark, uri)
         with closing(file_system.open(path)) as stream:
             stream.seek(max(0, start - 1))

@@ -54,6 +54,14 @@ def test_partition_count_grows_with_estimated_size_and_large_input_gets_one_per_
     )
 
 
+def test_sorted_sample_beyond_the_limit_still_gives_even_parts(spark, monkeypatch):
+    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._MAX_SAMPLED_RECORDS", 1000)
+    lines = spark.range(10_000).selectExpr("format_string('<%04d> <p> <o> .', id) AS line")
+    sample = PartitioningSample(records_from_nquads_lines(lines), 1.0)
+    boundaries = choose_partitioning_from_sample(sample, 50_000, cores=1).boundary_subjects
+    assert [int(subject.strip("<>")) for subject in boundaries] == pytest.approx([2500, 5000, 7500], abs=500)
+
+
 def test_only_subject_with_many_distinct_quads_is_flagged_as_oversized(spark):
     lines = [f"<a> <p> <o{number}> ." for number in range(30)]
     lines += [f"<b> <p> <o{number}> ." for number in range(29)] + ["<c> <p> <o> ."] * 500

@@ -62,3 +62,14 @@ def test_sample_decodes_charset_and_strips_carriage_returns(spark, tmp_path):
     path = tmp_path / "a"
     path.write_bytes("gr\u00fcn\r\n".encode("latin-1") * 2000)
     assert set(collect_lines(sample_lines(spark, [path.as_uri()], 0.2, "ISO-8859-1"))) == {"gr\u00fcn"}
+
+
+@pytest.mark.parametrize(("file_count", "fraction"), [(32, 0.05), (128, 0.5)])
+def test_sample_of_similar_files_has_their_names_and_all_their_sections(spark, tmp_path, file_count, fraction):
+    paths = [tmp_path / f"day {number}" for number in range(file_count)]
+    for path in paths:
+        path.write_text("".join(f"{sensor}\t{path.as_uri()}\n" * 25 for sensor in range(8)))
+    rows = sample_lines(spark, [path.as_uri() for path in paths], fraction, "UTF-8").collect()
+    assert all(row.value[2:] == row.file for row in rows)
+    assert {int(row.value[0]) for row in rows} == set(range(8))
+    assert len(rows) == pytest.approx(200 * file_count * fraction, rel=0.1)
