@@ -38,7 +38,7 @@ from .hour_order import (
     find_dst_ambiguous_columns,
     find_rows_in_second_occurrence,
 )
-from .texts import StringColumnBuilder, select_where
+from .texts import LAST_WHOLE_ROW_SELECT_STEP, StringColumnBuilder, select_where
 from .timestamps import (
     is_dst_ambiguous_time,
     normalize_time_text,
@@ -47,6 +47,7 @@ from .timestamps import (
 )
 
 _MAX_ROWS_NEAR_DST_END: Final = 1_000_000
+_ROW_BLOCK_BITS: Final = 8
 
 
 def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> SourceTable:
@@ -116,7 +117,7 @@ def _collect_rows_near_dst_end(
     value, type_, _ = builder.read_cell(time)
     if isinstance(type_, T.TimestampType):
         return []
-    wall_time = _parse_wall_time(value, type_, time_format)
+    wall_time = _parse_wall_time(value, type_, time_format, builder)
     series_keys = [cell_to_string(*builder.read_cell(reference)[:2]) for reference in series]
     frame = builder.intermediate_columns.add_to_dataframe(table.filter_rows().dataframe).select(
         FILE_URI_COLUMN,
@@ -129,7 +130,7 @@ def _collect_rows_near_dst_end(
     is_near = [
         is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), F.col("zone")) for hours in (-1, 0, 1)
     ]
-    rows = select_where(
+    near_rows = select_where(
         frame,
         is_near[0] | is_near[1] | is_near[2],
         FILE_URI_COLUMN,
@@ -138,7 +139,9 @@ def _collect_rows_near_dst_end(
         F.unix_micros("clock"),
         F.coalesce(is_near[1], F.lit(False)),
         "series",
-    ).take(_MAX_ROWS_NEAR_DST_END + 1)
+    )
+    # Without the shuffle, `take` would scan the partitions in several rounds, starting with a single task.
+    rows = near_rows.repartition(1).take(_MAX_ROWS_NEAR_DST_END + 1)
     if len(rows) > _MAX_ROWS_NEAR_DST_END:
         raise SourceError(
             f"{table.mapping_source.name}: more than {_MAX_ROWS_NEAR_DST_END:,} rows are near the end of "
@@ -147,18 +150,39 @@ def _collect_rows_near_dst_end(
     return [DaylightSavingTransitionRow(*row) for row in rows]
 
 
-def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) -> Column:
+def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat, builder: StringColumnBuilder) -> Column:
     if isinstance(type_, T.TimestampNTZType | T.DateType):
         return read_native_wall_time(value)
-    parsed_times = parse_with_each_format(normalize_time_text(cell_to_string(value, type_), time_format), time_format)
+    store = builder.intermediate_columns.store  # Otherwise Spark computes a text again for each of its uses.
+    cell = store(LAST_WHOLE_ROW_SELECT_STEP, "cell", cell_to_string(value, type_))
+    text = store(LAST_WHOLE_ROW_SELECT_STEP + 1, "text", normalize_time_text(cell, time_format))
+    parsed_times = parse_with_each_format(text, time_format)
     return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.timestamp) for parsed in parsed_times])
 
 
 def _is_row_in_index_ranges(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Column:
-    spans_column = F.from_json(F.lit(json.dumps(spans_by_file)), "map<string,array<array<bigint>>>")
+    buckets_by_file = {uri: _distribute_into_buckets(spans) for uri, spans in spans_by_file.items()}
+    all_buckets = F.from_json(F.lit(json.dumps(buckets_by_file)), "map<string,array<array<array<bigint>>>>")
+    buckets = F.try_element_at(all_buckets, F.col(FILE_URI_COLUMN))
+    block = F.shiftright(ROW_INDEX_COLUMN, _ROW_BLOCK_BITS)
+    bucket = F.get(buckets, (block % F.array_size(buckets)).cast("int"))
 
     def contains_row(span: Column) -> Column:
         first, last = F.get(span, F.lit(1)), F.get(span, F.lit(2))
         return (F.col(FILE_SPLIT_OFFSET_COLUMN) == F.get(span, F.lit(0))) & F.col(ROW_INDEX_COLUMN).between(first, last)
 
-    return F.coalesce(F.exists(F.try_element_at(spans_column, F.col(FILE_URI_COLUMN)), contains_row), F.lit(False))
+    return F.coalesce(F.exists(bucket, contains_row), F.lit(False))
+
+
+def _distribute_into_buckets(spans: list[tuple[int, int, int]]) -> list[list[tuple[int, int, int]]]:
+    """Build a hash table in which each block of rows finds the ranges that touch the block.
+
+    A file in the order of sensors has a range for each sensor and year, and Spark searches arrays and maps linearly.
+    """
+    buckets: list[list[tuple[int, int, int]]] = [[] for _ in spans]
+    for span in spans:
+        _, first, last = span
+        blocks = range(first >> _ROW_BLOCK_BITS, (last >> _ROW_BLOCK_BITS) + 1)
+        for block in blocks[: len(buckets)]:
+            buckets[block % len(buckets)].append(span)
+    return buckets

@@ -38,6 +38,8 @@ _ENDS_WITH_UTC_OFFSET_PATTERN: Final = rf":[0-9.]+{UTC_OFFSET_PATTERN}\z"
 _COMMON_ISO_TIME_PATTERN: Final = (
     rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?\z"
 )
+# Matches the usual local time, which has no offset and no hour 24, and can skip the checks for those.
+_PLAIN_WALL_TIME_PATTERN: Final = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]\z"
 # Matches texts that need no conversion. February 29 is excluded, because validating it needs a calendar.
 _CANONICAL_DATE_TIME_PATTERN: Final = (
     r"^(?!0000)[0-9]{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12][0-9]|3[01])|(?:0[469]|11)-(?:0[1-9]|[12][0-9]|30)"
@@ -87,7 +89,9 @@ def parse_with_each_format(text: Column, time_format: TimeFormat) -> list[Parsed
             _apply_century(_parse_with_pattern(text, pattern), pattern, time_format.first_year)
             for pattern in time_format.formats
         ]
-    return [ParsedTime(_parse_iso_time(text), text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN))]
+    is_plain = text.rlike(_PLAIN_WALL_TIME_PATTERN)
+    timestamp = F.when(is_plain, F.concat(text, F.lit("Z")).try_cast("timestamp")).otherwise(_parse_iso_time(text))
+    return [ParsedTime(timestamp, ~is_plain & text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN))]
 
 
 def parse_timestamp(
@@ -248,7 +252,9 @@ def _wall_time_to_instant(wall_time: Column, zone: str | Column, is_second_hour:
     """
     instant = F.to_utc_timestamp(wall_time, zone)
     if is_second_hour is not None:
-        instant = F.when(is_second_hour, _wall_time_to_latest_instant(wall_time, zone)).otherwise(instant)
+        # `is_second_hour` searches a list of files, so only the few times that occur twice may reach it.
+        is_later = F.when(is_dst_ambiguous_time(wall_time, zone), is_second_hour)
+        instant = F.when(is_later, _wall_time_to_latest_instant(wall_time, zone)).otherwise(instant)
     return F.when(F.from_utc_timestamp(instant, zone) == wall_time, instant)
 
 

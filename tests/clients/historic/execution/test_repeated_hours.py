@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from random import Random
+
+import pandas as pd
 import pytest
 
+from triplewire.clients.historic import map_to_quads
 from triplewire.clients.historic.execution.hour_order import (
     DaylightSavingTransitionRow,
     can_be_dst_ambiguous,
@@ -89,3 +93,24 @@ def test_repeated_daylight_saving_hour_is_resolved_separately_per_series_and_fil
 def test_only_local_time_formats_in_daylight_saving_zones_count_as_ambiguous(formats, zone, expected):
     """A date means midnight, which repeats in only a few zones."""
     assert can_be_dst_ambiguous(TimeFormat(formats, zone)) is expected
+
+
+def test_local_times_of_many_sensors_equal_pandas_in_both_orders(spark, tmp_path):
+    rng = Random(1)
+    rows = []
+    for sensor in range(30):
+        for night in ("2023-10-28 23:00Z", "2024-10-26 23:00Z"):
+            times = pd.date_range(night, periods=rng.randrange(37, 48), freq="5min")
+            rows += [(sensor, f"{time.tz_convert('Europe/Rome'):%F %T}", f"{time:%FT%TZ}") for time in times]
+    readings = pd.DataFrame(rows, columns=["sensor", "local", "utc"])
+    readings.to_csv(tmp_path / "by_sensor.csv", index=False)
+    readings.assign(sensor=readings.sensor + 30).sort_values("utc").to_csv(tmp_path / "by_time.csv", index=False)
+    (tmp_path / "m.toml").write_text("""
+        base = "http://e/"
+        sensor = { column = "sensor" }
+        source = { path = "*.csv" }
+        time = { column = "local", zone = "Europe/Rome" }
+        observation = [{ property = "t", value = "sensor" }]
+    """)
+    quads = map_to_quads(spark, tmp_path / "m.toml").quads.where("predicate LIKE '%resultTime>'")
+    assert sorted(row.object[1:21] for row in quads.collect()) == sorted(2 * list(readings.utc))
