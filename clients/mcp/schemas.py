@@ -183,7 +183,8 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
             "a SPARQL query: PREFIX h: <urn:triplewire:history:> SELECT * { SERVICE h:NAME { [] h:key ?key ; "
             'h:from "now-7d" ; h:every "1d" ; h:time ?day ; h:mean ?mean } }. A constant is an argument of '
             "`read_history`, except keys, aggregates, order and limit. A variable takes a column: one of the "
-            "`key_columns`, time, and either value or aggregates. Subscriptions and updates cannot do this.",
+            "`key_columns`, time or local_time, and either value or aggregates. "
+            "Subscriptions and updates cannot do this.",
             {},
         ),
         _define_read_only_tool(

@@ -9,6 +9,7 @@ from itertools import product
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.history.points import (
+    DAY_US,
     MAX_TIME_US,
     MIN_TIME_US,
     Period,
@@ -19,7 +20,6 @@ from triplewire.broker.history.points import (
     to_microseconds,
 )
 from triplewire.broker.history.read.intervals import (
-    DAY_US,
     FIRST_MONDAY,
     FixedIntervals,
     Intervals,
@@ -71,6 +71,8 @@ def parse_selection(
     max_hold_us: int | None = None,
     restarts: bool | None = None,
     now_us: int | None = None,
+    *,
+    allow_empty_range: bool = False,
 ) -> Selection:
     """Parse the parameters of a read, given the variables of the history's key and the defaults in its settings.
 
@@ -89,7 +91,8 @@ def parse_selection(
     end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
     if start_us > end_us:
         raise MalformedRequest("the parameter from is later than to")
-    _check_rounded_range(parameters)
+    if not allow_empty_range:
+        _check_rounded_range(parameters)
     last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
     if "at" in parameters:
         end_us = _parse_time(parameters, "at", now, MAX_TIME_US) + 1

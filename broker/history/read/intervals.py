@@ -7,8 +7,7 @@ from datetime import UTC, date, datetime, tzinfo
 from functools import lru_cache
 from typing import Protocol
 
-from triplewire.broker.history.points import DAY_US as DAY_US  # noqa: PLC0414 - part of this interface
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, to_datetime, to_microseconds
+from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, to_datetime, to_microseconds
 
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 FIRST_MONDAY = 4  # in days since 1970-01-01

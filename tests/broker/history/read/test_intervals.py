@@ -7,8 +7,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, format_time, parse_time, to_microseconds
-from triplewire.broker.history.read.intervals import DAY_US, FixedIntervals
+from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, format_time, parse_time, to_microseconds
+from triplewire.broker.history.read.intervals import FixedIntervals
 
 
 @pytest.mark.parametrize(

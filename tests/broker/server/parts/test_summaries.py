@@ -111,6 +111,12 @@ def test_brokers_compare_only_enabled_summaries(check):
     assert check(build_settings(a=MAXIMUM)).shared_digests.keys() == {"summaries.a"}
 
 
+def test_range_that_is_always_empty_is_reported_and_does_not_stop_the_start(start):
+    broker = start(build_settings(a=MAXIMUM.replace('"now-1h"', '"now-1d/d" ; h:to "now-1d/d"')))
+    wait_until(lambda: "now-1d/d+1d" in str(read_health(broker)))
+    assert read_health(broker)["status"] != "ok"
+
+
 def test_only_a_changed_result_is_written_and_notified(start, tmp_path):
     constants = r"""CONSTRUCT { :a :p [ :q (1 2) ], 1.50, 1e0, "NaN"^^xsd:double, "_:x } \\u0041\n"@EN } {}"""
     broker = start(build_settings(a=MAXIMUM, constants=constants, empty="CONSTRUCT {} {}"))

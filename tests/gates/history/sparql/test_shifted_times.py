@@ -6,8 +6,7 @@ from random import Random
 import pytest
 from pyoxigraph import Store
 
-from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, format_time
-from triplewire.broker.history.read.intervals import DAY_US
+from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, format_time
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
