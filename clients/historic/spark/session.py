@@ -53,6 +53,9 @@ _LOCAL_MODE_SETTINGS: Final = {
     # The command reports the cause of a failure. Spark would log it too, with hundreds of lines of stack.
     "spark.log.level": "OFF",
     "spark.driver.memory": "2g",
+}
+# The addresses in `spark-defaults.conf` are meant for a cluster, and do not replace these.
+_LOOPBACK_SETTINGS: Final = {
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
 }
@@ -124,7 +127,7 @@ def spark_session(
         master: Spark's master URL, such as `local[*]`, `spark://host:7077` or `yarn`. If empty,
             spark-submit's is used.
         name: Name of the Spark application.
-        settings: Spark settings, which override the defaults. A local driver has 2g of memory by default.
+        settings: Spark settings, which override `spark-defaults.conf`. A local driver has 2g of memory by default.
         is_short: Optimize for a small input on this machine, as `value_count=0` does.
         value_count: Number of values in the input, for which a local session is tuned.
 
@@ -136,7 +139,7 @@ def spark_session(
         check_master(master)
     if not is_jvm_running():
         _set_launcher_environment(master)
-    settings = {**_read_site_java_options(), **settings}
+    settings = {**_read_site_settings(), **settings}
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
@@ -166,7 +169,7 @@ def build_session_settings(
     is_small = is_local and (is_short or value_count < _MAX_SMALL_JOB_VALUES)
     merged = {
         **_DEFAULT_SETTINGS,
-        **(_LOCAL_MODE_SETTINGS if is_local else {}),
+        **(_LOCAL_MODE_SETTINGS | _LOOPBACK_SETTINGS if is_local else {}),
         **(_SMALL_JOB_SETTINGS if is_small else {}),
         **(_INTERPRETER_SETTINGS if is_interpreted else {}),
         **settings,
@@ -189,10 +192,12 @@ def build_session_settings(
     return merged
 
 
-def _read_site_java_options() -> dict[str, str]:
-    """Return the Java options from spark-submit or `spark-defaults.conf`, which the session's own would replace."""
+def _read_site_settings() -> dict[str, str]:
+    """Return the settings from spark-submit or `spark-defaults.conf` that this module's defaults would replace."""
     settings = read_submitted_settings() if is_jvm_running() else _read_defaults_file()
-    return {key: settings[key] for key in (_DRIVER_JAVA_OPTIONS_KEY, _EXECUTOR_JAVA_OPTIONS_KEY) if key in settings}
+    defaults = _DEFAULT_SETTINGS | _LOCAL_MODE_SETTINGS | _SMALL_JOB_SETTINGS | _INTERPRETER_SETTINGS
+    keys = (*defaults, _DRIVER_JAVA_OPTIONS_KEY, _EXECUTOR_JAVA_OPTIONS_KEY)
+    return {key: settings[key].strip() for key in keys if key in settings}
 
 
 def _read_defaults_file() -> dict[str, str]:
@@ -213,7 +218,7 @@ def _set_launcher_environment(master: str) -> None:
     if master.startswith("local"):
         os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
         # Otherwise Spark resolves the machine's host name and warns about the result.
-        os.environ.setdefault("SPARK_LOCAL_IP", _LOCAL_MODE_SETTINGS["spark.driver.bindAddress"])
+        os.environ.setdefault("SPARK_LOCAL_IP", _LOOPBACK_SETTINGS["spark.driver.bindAddress"])
 
 
 def _quiet_startup_jvm_options() -> list[str]:

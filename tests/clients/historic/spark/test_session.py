@@ -64,14 +64,17 @@ def test_spark_starts_without_log_output(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("launcher", ["python", "spark-submit"])
-def test_java_options_of_the_site_are_kept(tmp_path, launcher):
+def test_settings_of_the_site_are_kept(tmp_path, launcher):
     (tmp_path / "spark-defaults.conf").write_text(
         "spark.driver.extraJavaOptions  -XX:+UseG1GC -XX:TieredStopAtLevel=1 \\\n  -Dsite=driver\n"
         "spark.executor.extraJavaOptions=-Dsite=executor\n"
+        "spark.driver.memory 900m \nspark.sql.shuffle.partitions 7\nspark.sql.session.timeZone Asia/Tokyo\n"
     )
     (tmp_path / "program.py").write_text(
         "from triplewire.clients.historic.spark.session import spark_session\n"
         "spark = spark_session('local[1]', 'site', value_count=10**6)\n"
+        "for key in 'driver.memory', 'sql.shuffle.partitions', 'sql.session.timeZone':\n"
+        "    print(spark.conf.get(f'spark.{key}'))\n"
         "print(spark._jvm.System.getProperty('site'), end=' ')\n"
         "print(spark.sparkContext.getConf().get('spark.executor.extraJavaOptions'))"
     )
@@ -83,7 +86,7 @@ def test_java_options_of_the_site_are_kept(tmp_path, launcher):
     set_java_home(environment)
     command = [Path(sys.executable).with_name(launcher), tmp_path / "program.py"]
     output = subprocess.check_output(command, env=environment, text=True, timeout=300)
-    assert {"driver", "-XX:-DontCompileHugeMethods", "-Dsite=executor"} <= set(output.split())
+    assert {"900m", "7", "UTC", "driver", "-XX:-DontCompileHugeMethods", "-Dsite=executor"} <= set(output.split())
 
 
 def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
