@@ -30,7 +30,7 @@ from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.part_files import MANIFEST_FILE, NQuadsPartFiles, is_local_path, to_local_path
 from triplewire.clients.historic.parts.output import hash_mapping_plan
 from triplewire.clients.historic.plan import MappingPlan
-from triplewire.clients.historic.sources.unpacked import list_local_files
+from triplewire.clients.historic.sources.local_files import list_local_files
 
 from .resume import ensure_state_folder, short_hash
 

@@ -77,6 +77,7 @@ def find_stored_points(
 def find_emptied_key(record: ImportRecord, client: SparqlClient, history: History) -> tuple[str, ...] | None:
     """Return a key of an import for which a history has no point in the imported period, or None."""
     points = map(_parse_point, record.open_parts().read_lines())
+    key: tuple[str, ...]
     for key, series in groupby(points, lambda point: point.key):
         while batch := set(islice(series, POINTS_PER_CHUNK)):
             if any(point.key == key for point in _download_period(batch, client, history)):
