@@ -293,7 +293,9 @@ def _create_operator(stage: Stage, query: Query) -> Operator:
     match stage:
         case AggregateStage(_, key_count, calls, separators):
             plan = _get_aggregate_plan(calls, separators)
-            return AggregateOperator(key_count, plan, has_costly_groups=stage.has_costly_groups)
+            return AggregateOperator(
+                key_count, plan, has_computed_key=stage.has_computed_key, selects_from_past=stage.selects_from_past
+            )
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):

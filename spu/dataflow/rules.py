@@ -386,14 +386,14 @@ class AggregateStage(_Stage):
     separators: tuple[str, ...] = ()
 
     @property
-    def has_costly_groups(self) -> bool:
-        """Whether finding the solutions of one group can read far more rows than the group has.
+    def selects_from_past(self) -> bool:
+        """Whether a window or a sub-SELECT can make a group a small part of the events that the store would read."""
+        return self.rule.reads(OperatorSource) or any(isinstance(item, TimeTest) for item in walk_items(self.rule.body))
 
-        A window or a sub-SELECT can select a few of a sensor's past events, and no index finds a computed key.
-        """
+    @property
+    def has_computed_key(self) -> bool:
+        """Whether a key is the result of an expression, so that no index finds the solutions of one group."""
         items = list(walk_items(self.rule.body))
-        if self.rule.reads(OperatorSource) or any(isinstance(item, TimeTest) for item in items):
-            return True
         computed = {item.target for item in items if isinstance(item, Compute)}
         for item in items:  # a union copies the variables of its branches
             if isinstance(item, Equal) and item.right in computed:

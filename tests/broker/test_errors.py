@@ -72,6 +72,7 @@ CODES = {
     "KeysChanged": ("conflict", 409),
     "IdempotencyKeyOutOfOrder": ("idempotency_key_out_of_order", 409),
     "UpdateRefused": ("refused", 409),
+    "RefusalUndecided": ("refusal_undecided", 409),
     "IdempotencyKeyReused": ("idempotency_key_reused", 422),
     "ValidationFailed": ("validation_failed", 422),
     "PreconditionFailed": ("precondition_failed", 412),

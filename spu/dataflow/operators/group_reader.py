@@ -40,9 +40,12 @@ _MAX_VALUES_OF_EXACT_SUMS = 20_000  # these are needed only once a double or a t
 class GroupReader:
     """A reader of the groups of `source`. Any thread may use it. Its methods raise BrokerError."""
 
-    def __init__(self, source: GroupedSource, plan: AggregatePlan, analyze: QueryAnalyzer) -> None:
+    def __init__(
+        self, source: GroupedSource, plan: AggregatePlan, analyze: QueryAnalyzer, *, reads_values_of_exact_sums: bool
+    ) -> None:
         self._source = source
         self._plan = plan
+        self._max_values_of_exact_sums = _MAX_VALUES_OF_EXACT_SUMS if reads_values_of_exact_sums else 0
         self._key_count = len(source.keys)
         self._totals_query = self._build_query([*source.calls, *plan.list_totals_expressions(source.arguments)])
         analysis = analyze(self._build_query(source.calls or ["COUNT(*)"]))
@@ -80,7 +83,7 @@ class GroupReader:
             totals_by_group = {key: group.running_totals[position] for key, group in unpacked.items()}
             if any(totals.needs_values for totals in totals_by_group.values()):
                 self._read_values(name, totals_by_group, keys, dataset)
-            elif with_optional_values and _are_values_worth_reading(totals_by_group.values()):
+            elif with_optional_values and self._are_values_worth_reading(totals_by_group.values()):
                 with suppress(RequestTooLarge):
                     self._read_values(name, totals_by_group, keys, dataset)
             self._read_floating_sums(name, totals_by_group, keys, dataset)
@@ -92,6 +95,11 @@ class GroupReader:
                 ):
                     self._read_successors(name, totals, key, dataset)
         return groups
+
+    def _are_values_worth_reading(self, all_totals: Collection[RunningTotals]) -> bool:
+        value_count = sum(totals.bound_value_count for totals in all_totals if totals.can_use_values)
+        are_exact = all(totals.are_exact_sums for totals in all_totals)
+        return 0 < value_count <= (self._max_values_of_exact_sums if are_exact else _MAX_OPTIONAL_VALUES)
 
     def _read_choices(self, groups: Groups, keys: Sequence[Row] | None, dataset: DatasetView) -> None:
         """Store the solutions among which SAMPLE and GROUP_CONCAT choose."""
@@ -158,9 +166,3 @@ def _list_groups_for_successors(totals_by_group: Mapping[Row, RunningTotals]) ->
         if totals.bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS or totals.has_uncertain_extremes
     ]
     return sorted(groups, key=lambda item: -item[1].bound_value_count)
-
-
-def _are_values_worth_reading(all_totals: Collection[RunningTotals]) -> bool:
-    value_count = sum(totals.bound_value_count for totals in all_totals if totals.can_use_values)
-    are_exact = all(totals.are_exact_sums for totals in all_totals)
-    return 0 < value_count <= (_MAX_VALUES_OF_EXACT_SUMS if are_exact else _MAX_OPTIONAL_VALUES)
