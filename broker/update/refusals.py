@@ -10,12 +10,13 @@ written, so its version does not matter.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 
 import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.errors import MalformedRequest, RefusalUndecided, UpdateRefused
+from triplewire.broker.errors import MalformedRequest, QueryTooComplex, RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Update
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import parse_update
@@ -24,6 +25,8 @@ from triplewire.broker.sparql.prologue import Prologue
 from .planners import UpdatePlanner
 from .refusal_patterns import PatternVersions, rewrite_pattern
 from .validation import validate_update
+
+log = logging.getLogger("triplewire.broker.store")
 
 _TRIAL_START = "INSERT { [] <urn:triplewire:matches> true } WHERE "
 
@@ -64,7 +67,16 @@ class RefusalChecker:
             if delta:
                 raise UpdateRefused(reason)
             if delta is None:
-                self._check_versions(store, trial, reason)
+                try:
+                    self._check_versions(store, trial, reason)
+                except QueryTooComplex as error:
+                    self._check_as_written(store, trial, reason, error)
+
+    def _check_as_written(self, store: pyoxigraph.Store, trial: Update, reason: str, error: QueryTooComplex) -> None:
+        """Check a pattern that may exceed the limits only when it is rewritten, so that its update remains usable."""
+        if self._has_match(store, trial, trial.sparql.partition(_TRIAL_START)[2]):
+            raise UpdateRefused(reason)
+        log.warning("a call has passed the rule %r without a check for failed comparisons: %s", reason, error)
 
     def _check_versions(self, store: pyoxigraph.Store, trial: Update, reason: str) -> None:
         certain, possible, is_monotone = self._rewrite(trial)

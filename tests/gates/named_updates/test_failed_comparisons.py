@@ -9,7 +9,7 @@ import pytest
 from support.named_updates import PREFIX, RUNNER
 from support.stores import embedded
 
-from triplewire.broker.errors import QueryTooComplex, RefusalUndecided, UpdateRefused
+from triplewire.broker.errors import RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Query, Update
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 
@@ -145,7 +145,12 @@ def test_caller_learns_the_rule_but_no_stored_value(define):
     raise_redacted_if_sensitive(caught.value, update)
 
 
-def test_rewriting_of_nested_comparisons_is_bounded(define):
-    condition = "IF(" * 30 + "?o" + " = ?o, ?o, ?o)" * 30
-    with pytest.raises(QueryTooComplex):
-        call(define(SAVE, refuse={"why": f":s :p ?o FILTER({condition})"}))
+@pytest.mark.parametrize(
+    "condition",
+    ["IF(" * 30 + "?a" + " = ?a, ?a, ?a)" * 30 + " > ?b", " || ".join(f"?a > ?b + {number}" for number in range(80))],
+    ids=["nested", "long"],
+)
+def test_rule_that_is_too_complex_to_rewrite_applies_as_written_with_a_warning(define, caplog, condition):
+    registry = define(SAVE, refuse={"Too large": f":s :p ?a ; :q ?b FILTER({condition})"})
+    assert [call(registry, f":s :p {value} ; :q 2") for value in (1, 3)] == [PASSED, REFUSED]
+    assert "Too large" in caplog.text
