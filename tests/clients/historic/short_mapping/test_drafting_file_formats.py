@@ -219,7 +219,7 @@ FILES_BY_PRODUCER = {
     ),
     "HOBOconnect": (
         '"#","Date-Time (CET)","Ch: 1 - Temperature   (\u00b0C)"\n"1","13/02/2024 10:00:00","21.47"\n',
-        [("data", "Ch-1-Temperature", "2024-02-13T09:00:00Z", 21.47, "DEG_C")],
+        [("data", "Ch%3A%201%20-%20Temperature", "2024-02-13T09:00:00Z", 21.47, "DEG_C")],
     ),
     "Lascar EL-USB": (
         "Roof,Time,Celsius(\u00b0C),Humidity(%rh),Serial Number\n1,13/02/2024 10:00:00,21.5,45.0,010012345\n"
@@ -251,7 +251,7 @@ FILES_BY_PRODUCER = {
     ),
     "Shelly 3EM": (
         "Time UTC,Energy Wh (A)\n2024-01-01 00:00,12.5\n",
-        [("data", "Energy-A", NEW_YEAR, 12.5, "W-HR")],
+        [("data", "Energy%20A", NEW_YEAR, 12.5, "W-HR")],
     ),
     "SMA, web interface": (
         "sep=,\n\n,Roof,Roof,Roof\n,Yield,Health,Starts\nDD.MM.YYYY hh:mm:ss,[Wh],,\n01.01.2024 00:00:00,512,Ok,7\n",
@@ -356,7 +356,7 @@ FILES_BY_PRODUCER = {
     ),
     "qualifiers in brackets": (
         "t,T (min),T (max)\n2024-01-01,1,2\n",
-        [("data", "T-max", NEW_YEAR, 2, ""), ("data", "T-min", NEW_YEAR, 1, "")],
+        [("data", "T%20%28max%29", NEW_YEAR, 2, ""), ("data", "T%20%28min%29", NEW_YEAR, 1, "")],
     ),
     "validity flags": ("t,v,Validity\n2024-01-01,5,1\n2024-01-02,0,-1\n", [("data", "v", NEW_YEAR, 5, "")]),
     "property in any column": (
@@ -365,12 +365,12 @@ FILES_BY_PRODUCER = {
     ),
     "names like those of metadata": (
         "t,longwave,air quality\n2024-01-01,3,41\n",
-        [("data", "air-quality", NEW_YEAR, 41, ""), ("data", "longwave", NEW_YEAR, 3, "")],
+        [("data", "air%20quality", NEW_YEAR, 41, ""), ("data", "longwave", NEW_YEAR, 3, "")],
     ),
     "R, row names": ('"t";"v"\n"7";2024-01-01;0.5\n', [("data", "v", NEW_YEAR, 0.5, "")]),
     "header of two lines": (
         "           Hi Lo\nDate        T  T\n2024-01-01  2  1\n",
-        [("data", "Hi-T", NEW_YEAR, 2, ""), ("data", "Lo-T", NEW_YEAR, 1, "")],
+        [("data", "Hi%20T", NEW_YEAR, 2, ""), ("data", "Lo%20T", NEW_YEAR, 1, "")],
     ),
     "buoy": (
         "#YY MM DD hh mm GST PRES\n#yr mo dy hr mn m/s hPa\n2024 01 01 00 00 MM 1011.1\n",
