@@ -98,18 +98,23 @@ class _AlarmExpiryRule(ExpiryRule):
         return False
 
 
+def find_rule_graphs(config: Config) -> dict[str, SourceGraph]:
+    """Return the graph of each enabled rule by the rule's name, without compiling the rules."""
+    graphs = {}
+    for name, section in config.alarms.items():
+        if section.is_enabled:
+            with contextlib.suppress(InvalidSetting):  # the check of the rule reports it
+                graphs[name] = _parse_graph(name, config)
+    return graphs
+
+
 def build_acknowledge_update(config: Config) -> NamedUpdateConfig:
     """Return the settings of the named update that acknowledges an alarm of any rule.
 
     Acknowledging the same alarm again changes nothing, unless its key has no row, in which case the alarm ends.
     """
-    graphs: dict[SourceGraph, None] = {}
-    for name, section in config.alarms.items():
-        if section.is_enabled:
-            with contextlib.suppress(InvalidSetting):  # the check of the rule reports it
-                graphs[_parse_graph(name, config)] = None
     operations: list[str] = []
-    for graph in graphs:
+    for graph in dict.fromkeys(find_rule_graphs(config).values()):
         # With `sparql.union_default_graph`, the default graph also matches the other graphs' alarms, so it comes last.
         operations.insert(0 if isinstance(graph, NamedNode) else len(operations), _format_acknowledgment(graph))
     if not operations:

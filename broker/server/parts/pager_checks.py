@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.alarm_terms import ABOUT, NAMESPACE, OPEN_ALARM, RULE, SINCE
-from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.rule import find_rule_graphs
 from triplewire.broker.config import Config, OutputConfig
 from triplewire.broker.derived_graphs import SourceGraph
-from triplewire.broker.errors import ConfigError, RequestError
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
@@ -27,11 +26,7 @@ def describe_pager_mistakes(config: Config, queries: Mapping[str, Query]) -> Ite
 
     `queries` has the query of each output, by the output's name.
     """
-    rule_graphs = {}
-    for name, section in config.alarms.items():
-        if section.is_enabled:
-            with contextlib.suppress(ConfigError):  # the rule's own check reports that
-                rule_graphs[name] = AlarmRule(name, config).graph
+    rule_graphs = find_rule_graphs(config)
     if not rule_graphs:
         return
     prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
