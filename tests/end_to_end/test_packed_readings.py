@@ -1,4 +1,4 @@
-"""The same readings give the same alarms and the same history, however they are packed, and despite kills."""
+"""Alarms and histories do not depend on how readings are grouped into messages, even if the broker is killed."""
 
 from __future__ import annotations
 

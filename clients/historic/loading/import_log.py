@@ -242,7 +242,7 @@ class ImportLog:
             _make_room(records, size)
             _copy_parts(parts, folder / "parts")
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
-        (folder / _UNDO_URL_FILE).unlink(missing_ok=True)  # After a further run, an undo starts anew.
+        (folder / _UNDO_URL_FILE).unlink(missing_ok=True)  # A new run resets any unfinished undo.
         record.last_run_ns = now_ns
         record.save()
         return record

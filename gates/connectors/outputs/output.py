@@ -85,7 +85,7 @@ class OutputConnector(InternalSubscription):
 
     @property
     def awaits_reload(self) -> bool:
-        """Whether a reload should start the output anew, because its receiver may have been corrected."""
+        """Whether a reload should restart the output, because its receiver may have been corrected."""
         return self.is_receiver_permanently_gone or self._undelivered_events.retry_count > 0
 
     def health(self) -> dict[str, Any]:

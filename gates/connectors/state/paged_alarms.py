@@ -1,4 +1,4 @@
-"""What an output with a body template still owes its receiver about alarms.
+"""The withheld and rejected alarm messages of an output with a body template.
 
 The receiver takes `body` for a *page*, and `body_removed` for an *all-clear*. A row belongs to the alarm whose IRI it
 contains. Rows without an alarm pass through unchanged.
