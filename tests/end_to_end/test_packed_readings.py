@@ -122,8 +122,10 @@ def test_posts(tmp_path, form):
             headers = {"Idempotency-Key": f"upload-{number}"}
             for _ in range(1200):
                 with suppress(httpx.TransportError):
-                    httpx.post(f"{site.http}/inputs/a", json=message, headers=headers, timeout=120).raise_for_status()
-                    break
+                    response = httpx.post(f"{site.http}/inputs/a", json=message, headers=headers, timeout=120)
+                    if response.status_code != 503:  # a starting broker opens its ports before its inputs
+                        response.raise_for_status()
+                        break
                 time.sleep(0.1)
 
     input_ = packed.FORMS[form] | {"receive": True}
