@@ -80,7 +80,7 @@ from concurrent.futures import Future
 from datetime import datetime
 from typing import Any
 
-from .redaction import redact_url_credentials
+from .values.redaction import redact_url_credentials
 
 
 class BrokerError(Exception):

@@ -248,7 +248,7 @@ class Access:
 
     @property
     def key_owner(self) -> str:
-        """The owner of the client's idempotency keys (`broker/key_owners.py`)."""
+        """The owner of the client's idempotency keys (`broker/model/key_owners.py`)."""
         return self.client_id
 
     @property

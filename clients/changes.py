@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.model import BindingsDelta
+from triplewire.broker.model.coalescing import CoalescedDelta
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .callbacks import (

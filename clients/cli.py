@@ -24,7 +24,7 @@ from triplewire.broker.errors import (
     JournalDamaged,
     ProfileError,
 )
-from triplewire.broker.redaction import redact_url_credentials
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.clients.commands.help import LazyCommand, LazyGroup
 from triplewire.clients.commands.output import discard_output
 

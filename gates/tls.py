@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.redaction import redact_secret_file_name
+from triplewire.broker.values.redaction import redact_secret_file_name
 
 log = logging.getLogger("triplewire.gates.tls")
 

@@ -17,7 +17,7 @@ from urllib.parse import unquote, urlsplit
 import yaml
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.text_files import decode_text, explain_syntax_error
+from triplewire.broker.runtime.text_files import decode_text, explain_syntax_error
 
 from .json_members import JsonMembers, get_object, get_string, get_strings, json_type_name
 

@@ -24,11 +24,9 @@ from typing import TYPE_CHECKING, Any
 from pyoxigraph import Quad
 
 from triplewire.broker.config import Config
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter, Overloaded, RequestTooLarge
-from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
@@ -40,6 +38,8 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
+from triplewire.broker.model.derived_graphs import DerivedKind
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.rights import Rights, graph_name_for_rights
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore

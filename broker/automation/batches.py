@@ -24,8 +24,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
-from triplewire.broker.derived_graphs import DerivedKind, parse_derived_graph
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model.derived_graphs import DerivedKind, parse_derived_graph
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import Reasoner
 from triplewire.broker.update.canonical import canonicalize_quads

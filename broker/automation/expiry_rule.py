@@ -5,9 +5,9 @@ from __future__ import annotations
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
-from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphName, QuadMatcher
+from triplewire.broker.model.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.broker.values.graph_names import has_undeclared_prefix, parse_graph_iri

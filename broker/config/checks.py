@@ -7,7 +7,7 @@ from datetime import date
 from ipaddress import ip_network
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
-from triplewire.broker.redaction import redact_url
+from triplewire.broker.values.redaction import redact_url
 
 from .connector_checks import check_connectors, check_server_login_settings
 from .derived import select_source_graphs

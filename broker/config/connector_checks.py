@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import astuple
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.redaction import MASK, redact_url
+from triplewire.broker.values.redaction import MASK, redact_url
 
 from .connector_kinds import FEED, INPUT_KINDS, MQTT, OUTPUT_KINDS, POST, WEBHOOK, ConnectorKind
 from .connectors import (

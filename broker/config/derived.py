@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.broker.derived_graphs import DerivedKind, GraphSelection, SourceSelections
+from triplewire.broker.model.derived_graphs import DerivedKind, GraphSelection, SourceSelections
 from triplewire.broker.rights import OWN_GRAPH
 
 from .graph_settings import expand_selection

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text
 
 log = logging.getLogger("triplewire.broker.jpar")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
-from triplewire.broker.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text
 
 from .problems import ProblemCollector, list_problems
 from .sources import parse_setting_override, read_settings_from_environment

@@ -14,7 +14,7 @@ from dataclasses import fields, is_dataclass
 from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_origin
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.redaction import redact_url
+from triplewire.broker.values.redaction import redact_url
 
 from .problems import ProblemCollector
 

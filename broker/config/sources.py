@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.text_files import parse_toml
+from triplewire.broker.runtime.text_files import parse_toml
 
 from .old_names import translate_old_names
 

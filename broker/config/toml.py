@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from triplewire.broker.redaction import MASK, redact_secret_file_name, redact_url, redact_url_credentials
+from triplewire.broker.values.redaction import MASK, redact_secret_file_name, redact_url, redact_url_credentials
 
 from .connectors import ConnectorConfig
 from .file_names import SecretFileName

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.redaction import redact_url_credentials
+from triplewire.broker.values.redaction import redact_url_credentials
 
 from .connector_kinds import MQTT
 

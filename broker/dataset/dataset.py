@@ -24,12 +24,12 @@ from typing import Any, Protocol
 
 import pyoxigraph
 
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
 from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_in_forked_process
 from triplewire.broker.readers.query import CancelCheck
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.file_guard import guard_file
 
 from .churn import DeletedQuadTracker

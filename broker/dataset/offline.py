@@ -21,10 +21,10 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
 from triplewire.broker.wire.dumps import build_marker
 
 from .delta_writer import write_delta

@@ -18,7 +18,6 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
@@ -27,6 +26,7 @@ from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, r
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
+from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 from triplewire.broker.runtime.disk_space import is_out_of_space
 
 from .churn import DeletedQuadTracker

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
 from triplewire.broker.journal.snapshot_writer import prune, take_snapshot
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.disk_space import is_nearly_full
 
 from .current_store import OxigraphStoreHolder

@@ -19,10 +19,10 @@ from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, UpdateOutcomeUnknown
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 # Records wait at most this long for a corrected clock to catch up with them.
 _MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000

@@ -11,7 +11,6 @@ from dataclasses import replace
 from itertools import starmap
 from typing import TypeAlias
 
-from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
     CoreOutputMessage,
@@ -22,6 +21,7 @@ from triplewire.broker.model import (
     Notification,
     SubscriberId,
 )
+from triplewire.broker.model.coalescing import CoalescedDelta
 
 _NetChanges: TypeAlias = dict[tuple[SubscriberId, str], CoalescedDelta]  # by subscriber and spuid
 

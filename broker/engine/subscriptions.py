@@ -34,11 +34,11 @@ from triplewire.broker.model import (
     Subscription,
 )
 from triplewire.broker.runtime.gc import GcFreezePolicy
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.tree import Select
-from triplewire.broker.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence

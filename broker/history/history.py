@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.rights import Rights
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.problems import join_problems
 
 from .definition import HistoryDefinition

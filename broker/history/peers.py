@@ -25,7 +25,6 @@ from functools import partial
 from triplewire.broker.errors import BrokerError, ConfigError
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.writer_definitions import WriterDefinitions
 
 from .definition import HistoryDefinition
 from .history import History
@@ -38,6 +37,7 @@ from .reload.catch_up import RecordSource
 from .reload.inspection import check_file
 from .reload.preparation import Preparation
 from .reload.redefinition import Redefinition
+from .writer_definitions import WriterDefinitions
 
 log = logging.getLogger("triplewire.broker.history")
 

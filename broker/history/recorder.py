@@ -16,8 +16,8 @@ from typing import TypeAlias
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import BrokerError, Overloaded
 from triplewire.broker.journal.lock import DirectoryLock
-from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import JournalReplayRequest, QuadDelta
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore

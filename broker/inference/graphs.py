@@ -16,8 +16,8 @@ from typing import Any, Protocol, TypeAlias
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, GraphSelection, SourceGraph
 from triplewire.broker.model import Term
+from triplewire.broker.model.derived_graphs import DerivedKind, GraphSelection, SourceGraph
 
 # A subject, a predicate and an object. In a lookup, None matches any term.
 Fact: TypeAlias = tuple[Any, Any, Any]

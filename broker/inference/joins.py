@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 import pyoxigraph
 
-from triplewire.broker.derived_graphs import GraphSelection
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model.derived_graphs import GraphSelection
 
 from .graphs import Fact, PendingGraph, StoredGraphs, is_legal, to_fact
 from .rules import Pattern, Rule

@@ -24,10 +24,10 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
 from triplewire.broker.store.computation import Computation, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta

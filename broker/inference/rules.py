@@ -12,13 +12,13 @@ from pyoxigraph import Literal, NamedNode, Quad, Triple
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Term
+from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
 from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.text_files import decode_text
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.templates import QuadTemplate, TemplateTerm, TemplateVariable
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from pyoxigraph import Quad
 
-from triplewire.broker.derived_graphs import DERIVED_NAME_PREFIXES, DerivedKind, parse_derived_graph
+from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES, DerivedKind, parse_derived_graph
 
 from .quad_lines import parse_quads, serialize_quads
 

@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
-from triplewire.broker.key_owners import split_key_owner
+from triplewire.broker.model.key_owners import split_key_owner
 from triplewire.broker.rights import strip_issuer
 
 from .receipts import decode_receipt_from_record, read_author_of_receipt

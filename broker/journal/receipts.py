@@ -9,7 +9,7 @@ earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and 
 
 The last stored field of a receipt is the graph that a Graph Store write created, or an update's counts of quads as
 `ADDED-REMOVED`. Earlier versions ignore that field for an update, so they can share a journal with this one.
-If the key's owner has a user tag (`broker/key_owners.py`), the tag follows in that field after a space, and the
+If the key's owner has a user tag (`broker/model/key_owners.py`), the tag follows in that field after a space, and the
 sender is only the client ID.
 
 In a record, the flag for a created graph is `0;AUTHOR` if the author is not the key's owner, as for an input. Earlier
@@ -24,8 +24,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import IdempotencyReceipt, QuadCounts
+from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.runtime.files import write_atomically
 
 from .record import RECEIPT_CLIENT_SEPARATOR, split_receipt_and_client

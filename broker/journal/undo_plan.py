@@ -28,9 +28,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import Conflict, RequestTooLarge
 from triplewire.broker.model import GraphName
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.records import ConflictRule
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.errors import ClientError, ConfigError
-from triplewire.broker.redaction import describe_unreadable_secret
 from triplewire.broker.runtime.tls import client_context, create_client_context
+from triplewire.broker.values.redaction import describe_unreadable_secret
 
 
 def read_password(path: str, config: ServerLogin) -> str | None:

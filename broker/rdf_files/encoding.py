@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Final
 
-from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.runtime.text_files import detect_encoding
 
 from .chunks import peek
 from .compression import UnreadableFile

@@ -28,7 +28,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.outbound.http import create_http_client
 from triplewire.broker.outbound.retry_after import parse_retry_after
-from triplewire.broker.redaction import describe_unreadable_secret, redact_url
+from triplewire.broker.values.redaction import describe_unreadable_secret, redact_url
 
 log = logging.getLogger("triplewire.broker.endpoint")
 

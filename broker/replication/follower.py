@@ -38,8 +38,8 @@ from triplewire.broker.journal.feed import (
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
-from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER
 
 from .forwarder import AppliedRecordTracker

@@ -11,7 +11,7 @@ import uuid
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EndpointError, MalformedRequest
-from triplewire.broker.key_owners import format_key_owner, split_key_owner
+from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome
 from triplewire.gates.connectors.post_gate import send_outcome

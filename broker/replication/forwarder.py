@@ -31,9 +31,9 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.redaction import redact_url_credentials
-from triplewire.broker.shared_state import StateChanges
+from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.broker.wire.results import decode_named_terms
 from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER

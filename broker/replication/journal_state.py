@@ -1,4 +1,4 @@
-"""Storage of the shared state (`broker/shared_state.py`) in the journal's topic.
+"""Storage of the shared state (`broker/model/shared_state.py`) in the journal's topic.
 
 Changes are lines of JSON, `[NAMESPACE, {KEY: VALUE}]`, which are cut into messages without regard to their ends. They
 are committed in the same transactions as the records, so they have the same order, fencing and snapshots as the
@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Iterator, Mapping
 
 from triplewire.broker.errors import JournalTopicDamaged
-from triplewire.broker.shared_state import StateChanges
+from triplewire.broker.model.shared_state import StateChanges
 
 _MAX_LINE_CHARS = 256 * 1024  # one call of the JSON codec holds the GIL
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from triplewire.broker.errors import NotTheJournalWriter, UpdateOutcomeUnknown
-from triplewire.broker.shared_state import StateChanges, StateSession
+from triplewire.broker.model.shared_state import StateChanges, StateSession
 
 from .forwarder import UpdateForwarder
 from .replica import KafkaReplica

@@ -14,8 +14,8 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 
 from triplewire.broker.errors import BrokerError
+from triplewire.broker.model.shared_state import SharedState, StateChanges
 from triplewire.broker.runtime.supervisor import Supervisor
-from triplewire.broker.shared_state import SharedState, StateChanges
 
 from .replica import KafkaReplica
 

@@ -22,7 +22,7 @@ from triplewire.broker.errors import (
     UpdateOutcomeUnknown,
 )
 from triplewire.broker.model import CoreRequest, GraphStoreWrite, HistoryEditRequest, Update, UpdateResult
-from triplewire.broker.redaction import redact_url_credentials
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 
 from .election import WriterElection

@@ -13,8 +13,8 @@ from aiokafka.errors import KafkaError
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter, UpdateOutcomeUnknown
+from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.outbound.kafka import close_consumer, describe_error
-from triplewire.broker.shared_state import StateChanges
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import KafkaJournalTopics, KafkaSnapshotManifest
 

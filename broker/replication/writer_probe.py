@@ -13,8 +13,8 @@ from collections.abc import Callable
 import httpx
 
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter
-from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 

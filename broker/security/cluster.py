@@ -22,9 +22,9 @@ from typing import Any
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import BrokerError, ConfigError, Unauthorized
+from triplewire.broker.model.shared_state import SharedState
 from triplewire.broker.rights import Access
 from triplewire.broker.runtime.supervisor import Supervisor
-from triplewire.broker.shared_state import SharedState
 
 from .authority import PEER_ACCESS, Authority
 from .clients import DATABASE_FILE_NAME, OAuthClientDatabase

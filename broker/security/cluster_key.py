@@ -14,7 +14,7 @@ from typing import Any
 from cryptography.fernet import Fernet, InvalidToken
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.redaction import describe_unreadable_secret
+from triplewire.broker.values.redaction import describe_unreadable_secret
 
 from .jws import invalid_token_error
 

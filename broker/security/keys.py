@@ -38,8 +38,8 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 from jwt.utils import base64url_encode
 
 from triplewire.broker.config import SecurityConfig
-from triplewire.broker.deletion_clock import MIN_STEP_S
 from triplewire.broker.errors import ConfigError, TooManyRequests
+from triplewire.broker.runtime.deletion_clock import MIN_STEP_S
 from triplewire.broker.runtime.files import write_atomically
 
 PrivateKey: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey

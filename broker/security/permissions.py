@@ -27,8 +27,8 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from triplewire.broker.config.graph_settings import expand_selection
-from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.model.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.rights import (
     ALL_RIGHTS,
     GRANTABLE_SCOPES,
@@ -40,7 +40,7 @@ from triplewire.broker.rights import (
     describe_graph_pattern,
     parse_graph_name,
 )
-from triplewire.broker.text_files import parse_toml
+from triplewire.broker.runtime.text_files import parse_toml
 from triplewire.broker.values.graph_names import (
     describe_undeclared_prefix,
     expand_graph_name,

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ShuttingDown
-from triplewire.broker.shared_state import SharedState, StateChanges
+from triplewire.broker.model.shared_state import SharedState, StateChanges
 
 from .cluster_key import ClusterKey
 

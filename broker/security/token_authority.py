@@ -15,9 +15,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
-from triplewire.broker.key_owners import compute_user_tag, format_key_owner
+from triplewire.broker.model.derived_graphs import SourceSelections
+from triplewire.broker.model.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.rights import NO_RIGHTS, OWNER_CLIENT_ID, Access, Scope, hash_token, qualify_client_id
 
 from .anonymous import BEARER_CHALLENGE, AnonymousAccess, format_anonymous_client_id

@@ -15,10 +15,10 @@ from typing import TypeAlias
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.opening import describe_missing_journal
-from triplewire.broker.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.lifecycle import Status
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.clock import seconds_since_boot
+from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from triplewire.broker.config import Config
-from triplewire.broker.redaction import redact_url, redact_url_credentials
+from triplewire.broker.values.redaction import redact_url, redact_url_credentials
 from triplewire.gates.origins import describe_exposure_to_web_pages
 
 from .ports import ListeningAddresses

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
-from triplewire.broker.deletion_clock import (
+from triplewire.broker.model.shared_state import SharedState, StateChanges, StateSession
+from triplewire.broker.runtime.deletion_clock import (
     CLOCK_FILE_NAME,
     SAVE_INTERVAL_S,
     ClockState,
@@ -21,7 +22,6 @@ from triplewire.broker.deletion_clock import (
 )
 from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.supervisor import Supervisor
-from triplewire.broker.shared_state import SharedState, StateChanges, StateSession
 
 if TYPE_CHECKING:
     from .cluster import KafkaCluster

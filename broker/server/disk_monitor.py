@@ -10,7 +10,7 @@ from itertools import chain
 from pathlib import Path
 
 from triplewire.broker.config import Config
-from triplewire.broker.lifecycle import Status
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.disk_space import is_nearly_full
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor

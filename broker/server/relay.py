@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority

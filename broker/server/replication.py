@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.lifecycle import Status
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.runtime.supervisor import Supervisor

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
-from triplewire.broker.lifecycle import Status
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.clock import ClockJumpDetector
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore

@@ -11,9 +11,9 @@ from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 

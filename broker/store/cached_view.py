@@ -6,8 +6,8 @@ from typing import Any
 
 import pyoxigraph
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.model import QuadMatcher
+from triplewire.broker.model.derived_graphs import is_derived_graph
 
 
 class CachedStoreView:

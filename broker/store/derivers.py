@@ -8,8 +8,8 @@ from typing import cast
 import pyoxigraph
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import DerivedKind, refuse_derived_graphs
 from triplewire.broker.rights import Rights
 from triplewire.broker.update.derived import protect_derived_graphs
 

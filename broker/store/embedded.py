@@ -19,7 +19,6 @@ from pyoxigraph import Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import Conflict, StoreError, UpdateAlreadyApplied
 from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.model import (
@@ -39,6 +38,7 @@ from triplewire.broker.model import (
     VariableValues,
     WriteDeferred,
 )
+from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery

@@ -40,11 +40,11 @@ from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.budget import QueryTimeBudget, SlowQueryCooldowns, query_fingerprint
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.general_planner import BetterPlanAvailable, UpdateFigures
 from triplewire.broker.update.plan import evaluate_select_query
-from triplewire.broker.write_budget import WriteBudget
 
 from .figure_supply import MIN_QUADS_FOR_CORE_FIGURES, Prober
 from .query_check import try_check_query

@@ -35,7 +35,6 @@ from triplewire.broker.journal.receipts import (
 )
 from triplewire.broker.journal.record import read_receipt_and_client
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
-from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import (
     GraphStoreWrite,
     IdempotencyReceipt,
@@ -44,6 +43,7 @@ from triplewire.broker.model import (
     Splitting,
     Update,
 )
+from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.rights import strip_issuer
 from triplewire.broker.runtime.file_guard import guard_file
 

@@ -44,7 +44,7 @@ def ignore_before_write(_: QuadDelta | PossibleDatasetChanges | None) -> None:
 
 
 class GraphDeriver(Protocol):
-    """The part of an embedded store that maintains one kind of derived graph (`broker/derived_graphs.py`)."""
+    """The part of an embedded store that maintains one kind of derived graph (`broker/model/derived_graphs.py`)."""
 
     def recompute(self) -> QuadDelta:
         """Return the delta that makes the derived graphs agree with their sources, whatever they contain now."""

@@ -7,7 +7,7 @@ There are two kinds of keys:
   request with a lower number may be applied any more. So a fast sender takes constant space, and its receipts never
   expire. The most recent senders keep enough receipts for the retry of a whole bundle.
 
-The users of an identity provider are separate senders (`broker/key_owners.py`), but version 0.6 names only their
+The users of an identity provider are separate senders (`broker/model/key_owners.py`), but version 0.6 names only their
 client. A receipt that such a broker has stored, and a request that it has forwarded, can therefore be from any user of
 that client. Either counts as the same request if the key and the fingerprint agree, so that no retry is applied twice.
 """
@@ -25,8 +25,8 @@ from typing import Generic, NamedTuple, TypeVar
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReused
 from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
-from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.model import IdempotencyReceipt
+from triplewire.broker.model.key_owners import split_key_owner
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 from .step_keys import STEP_SENDER, derive_step_name

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 
-from triplewire.broker.redaction import redact_url_credentials
+from triplewire.broker.values.redaction import redact_url_credentials
 
 from .log_output import QueuedWriter, RepetitionFilter, open_nonblocking
 from .tracing import CURRENT_TRACE

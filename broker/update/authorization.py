@@ -13,8 +13,8 @@ from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.model.derived_graphs import refuse_derived_graphs
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern

@@ -22,9 +22,9 @@ from itertools import filterfalse
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.journal.line_sets import QuadLines, amend_quad_set, parse_if_small, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rights import Rights, graph_name_for_rights
 from triplewire.broker.values.namespaces import RDF
 

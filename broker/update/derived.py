@@ -1,4 +1,4 @@
-"""The parts of a delta that concern derived graphs (`broker/derived_graphs.py`), which only the broker writes."""
+"""The parts of a delta that concern derived graphs (`broker/model/derived_graphs.py`), which only the broker writes."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import TypeAlias, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, refuse_derived_graphs
 from triplewire.broker.journal.line_sets import amend_quad_set, exclude_graphs
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph, refuse_derived_graphs
 from triplewire.broker.model.quad_sets import list_graphs
 
 from .staged import PendingQuadChanges

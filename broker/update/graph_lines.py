@@ -12,7 +12,6 @@ from itertools import filterfalse, islice
 import pyoxigraph
 from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
 
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.line_sets import (
     BYTES_PER_BLOCK,
@@ -24,6 +23,7 @@ from triplewire.broker.journal.line_sets import (
 )
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
+from triplewire.broker.model.derived_graphs import DerivedKind
 
 # Matches a line that has three terms, if it also has no backslash and no line feed. A literal must have no `>`, which
 # could be the end of a damaged IRI.

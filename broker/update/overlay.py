@@ -11,8 +11,8 @@ from typing import Any
 import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity

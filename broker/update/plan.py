@@ -25,9 +25,9 @@ from typing import Any, NamedTuple, TypeAlias
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, QuerySolutions
 
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.readers.dry_run import (
     NEW_BLANK_NODE_FUNCTION_IRI,
     RECORD_SOLUTION_FUNCTION_IRI,

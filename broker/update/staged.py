@@ -12,10 +12,10 @@ from itertools import islice
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.line_sets import QuadLines, parse_if_small, parse_lines, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.model.derived_graphs import refuse_derived_graphs
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 

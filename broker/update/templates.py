@@ -18,9 +18,9 @@ from typing import Any, TypeAlias
 import pyoxigraph
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import EngineError
 from triplewire.broker.model import GraphName, Term
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Triple
 
-from triplewire.broker.derived_graphs import DerivedKind
+from triplewire.broker.model.derived_graphs import DerivedKind
 
 from .operations import ClearOperation, GraphTransferOperation, InsertOrDeleteDataOperation, ModifyOperation, Operation
 from .templates import GraphRef, QuadTemplate, TemplateVariable

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pyoxigraph import Quad
 
-from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.model.derived_graphs import SourceGraph
 
 
 class ResultAllowance:

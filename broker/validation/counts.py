@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from pyoxigraph import DefaultGraph, Literal, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import OMITTED_CHECKS, DerivedKind, SourceGraph, parse_derived_graph
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model.derived_graphs import OMITTED_CHECKS, DerivedKind, SourceGraph, parse_derived_graph
 
 from .vocabulary import sh
 

@@ -8,8 +8,8 @@ from itertools import repeat
 
 from pyoxigraph import Literal
 
-from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.model import BindingsDelta, Query, Row, Term
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_for_rights
 
 from .data_graph import DataGraph

@@ -14,8 +14,8 @@ from typing import NamedTuple, TypeAlias
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, Triple
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import SourceGraph, is_derived_graph
 from triplewire.broker.model import GraphName, QuadDelta, Term
+from triplewire.broker.model.derived_graphs import SourceGraph, is_derived_graph
 
 from .counts import find_report_source
 from .vocabulary import PATH_TEXT, sh

@@ -23,9 +23,9 @@ from itertools import chain, count, islice, repeat
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import FAILURE, PENDING, DerivedKind, SourceGraph
 from triplewire.broker.errors import BrokerError, EvaluationTooSlow
 from triplewire.broker.model import BindingsDelta, GraphName, QuadDelta, Term
+from triplewire.broker.model.derived_graphs import FAILURE, PENDING, DerivedKind, SourceGraph
 
 from .counts import ResultCounts, find_report_source
 from .data_graph import DataGraph, GraphChanges, MergedGraph, StoreReader

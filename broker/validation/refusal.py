@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.rights import CALLER_NAMESPACE, Rights, graph_name_for_rights
 
 from .new_violations import Violation, find_new_violations

@@ -15,9 +15,9 @@ from typing import Any, NamedTuple, TypeAlias
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import OMITTED_CHECKS, DerivedKind, GraphSelection, SourceGraph
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.model.derived_graphs import OMITTED_CHECKS, DerivedKind, GraphSelection, SourceGraph
 
 from . import named_graphs
 from .allowance import ResultAllowance

@@ -1,6 +1,6 @@
 """The validator, which extends the delta of each update by the change of the reports before the delta is written.
 
-The reports are graphs of the dataset (`broker/derived_graphs.py`), so queries, subscriptions, the journal and followers
+The reports are graphs of the dataset (`broker/model/derived_graphs.py`), so queries, subscriptions, the journal and followers
 need to know nothing about shapes. They are also all that validation remembers: the checks to repeat are found in the
 data (dependencies.py), and their earlier results in the report (report.py). An update that is refused, fails or is
 rolled back therefore leaves nothing behind.
@@ -24,10 +24,17 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import CHECKS_NOTHING, FAILURE, PENDING, SKIPPED_PARTS, DerivedKind, SourceGraph
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query
+from triplewire.broker.model.derived_graphs import (
+    CHECKS_NOTHING,
+    FAILURE,
+    PENDING,
+    SKIPPED_PARTS,
+    DerivedKind,
+    SourceGraph,
+)
 from triplewire.broker.rights import Rights
 from triplewire.broker.store.computation import ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops

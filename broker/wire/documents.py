@@ -12,10 +12,10 @@ from itertools import chain, islice, pairwise
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
-from triplewire.broker.derived_graphs import DERIVED_NAME_PREFIXES
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
+from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
+from triplewire.broker.runtime.text_files import transcode_to_utf8
 from triplewire.broker.sparql.long_texts import join_in_chunks
-from triplewire.broker.text_files import transcode_to_utf8
 
 from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers

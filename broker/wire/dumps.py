@@ -1,6 +1,6 @@
 """Telling the asserted quads of a dump from those that the broker has derived.
 
-A dump includes the derived graphs (`broker/derived_graphs.py`). So it has each inferred triple twice: in its own graph,
+A dump includes the derived graphs (`broker/model/derived_graphs.py`). So it has each inferred triple twice: in its own graph,
 and as a *marker* in that graph's graph of inferred triples. The two lines can be any distance apart, in either order.
 Loading a dump means inserting its asserted quads, from which the receiving broker derives the others again.
 """
@@ -12,8 +12,8 @@ from hashlib import blake2b
 
 from pyoxigraph import BlankNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph
 from triplewire.broker.model import GraphName
+from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph
 
 
 def build_marker(quad: Quad) -> Quad | None:

@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyoxigraph import RdfFormat, parse
 
-from triplewire.broker.text_files import transcode_to_utf8
+from triplewire.broker.runtime.text_files import transcode_to_utf8
 
 ContextReader: TypeAlias = Callable[[str], bytes]
 

@@ -19,9 +19,9 @@ import click
 from click.core import ParameterSource
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.broker.runtime.tasks import call_on_stop_signal
-from triplewire.broker.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.clients.client_credentials import ClientCredentials, create_broker_credentials
 from triplewire.clients.protocol.addresses import EndpointUrls

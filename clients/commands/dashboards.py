@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH
+from triplewire.broker.model.derived_graphs import DASHBOARDS_GRAPH
 from triplewire.clients.dashboards.check import CheckResult, Dashboard
 from triplewire.clients.dashboards.files import MAX_BYTES, TOO_LARGE, check_file, format_file
 from triplewire.clients.dashboards.store import ID_PATTERN, DashboardStore, StoredDashboard

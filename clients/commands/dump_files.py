@@ -9,7 +9,7 @@ from itertools import chain
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
-from triplewire.broker.derived_graphs import is_derived_graph
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rdf_files import RdfFile
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.broker.wire.dumps import DumpMarkers

@@ -19,7 +19,8 @@ from typing import IO, Final
 import click
 from pyoxigraph import NamedNode, Quad, RdfFormat, parse
 
-from triplewire.broker.derived_graphs import (
+from triplewire.broker.journal.line_sets import split_nquads
+from triplewire.broker.model.derived_graphs import (
     DERIVED_NAME_PREFIXES,
     DerivedGraph,
     DerivedKind,
@@ -27,7 +28,6 @@ from triplewire.broker.derived_graphs import (
     is_derived_graph,
     parse_derived_graph,
 )
-from triplewire.broker.journal.line_sets import split_nquads
 from triplewire.broker.rdf_files.chunks import CHUNK_BYTES, open_chunks
 from triplewire.broker.rdf_files.line_spool import LineSpool, join_into_blocks
 from triplewire.broker.rdf_files.writing import LOSSLESS_FORMATS, find_inexpressible_part, write_quads

@@ -8,8 +8,8 @@ from typing import TypeAlias
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, GraphNotFound, StoreError
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.wire.media import N_QUADS, bare_media_type
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.flows import HttpRequestStep

@@ -13,9 +13,9 @@ from typing import TypeAlias
 import click
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import BrokerRefused, ClientError, MalformedRequest
 from triplewire.broker.model import Term
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings

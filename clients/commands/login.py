@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import BearerToken
 

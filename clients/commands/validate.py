@@ -16,7 +16,9 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Triple
 
 from triplewire.broker.config import Config, build_section
-from triplewire.broker.derived_graphs import (
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.model import Term
+from triplewire.broker.model.derived_graphs import (
     CHECKS_NOTHING,
     DASHBOARDS_GRAPH,
     FAILURE,
@@ -29,8 +31,6 @@ from triplewire.broker.derived_graphs import (
     is_derived_graph,
     parse_derived_graph,
 )
-from triplewire.broker.errors import ConfigError
-from triplewire.broker.model import Term
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.values.namespaces import SHACL
 from triplewire.broker.wire.serializers import keep_carriage_returns

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NoReturn
 
-from triplewire.broker.text_files import decode_text, detect_encoding, explain_syntax_error
+from triplewire.broker.runtime.text_files import decode_text, detect_encoding, explain_syntax_error
 
 from .check import SCHEMA, CheckResult, Dashboard, check_dashboard
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH
+from triplewire.broker.model.derived_graphs import DASHBOARDS_GRAPH
 from triplewire.clients.sparql import SparqlClient
 
 from .check import CheckResult, Dashboard, check_dashboard

@@ -28,11 +28,11 @@ from triplewire.broker.errors import (
     Overloaded,
     RequestError,
 )
-from triplewire.broker.lifecycle import Change, Status
+from triplewire.broker.model.lifecycle import Change, Status
+from triplewire.broker.model.shared_state import SharedState
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.broker.shared_state import SharedState
 from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
 from triplewire.gates.connectors.inputs.settings import InputClosed, InputSettings
 from triplewire.gates.sparql.update import WriteExecutor

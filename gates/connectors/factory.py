@@ -10,7 +10,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import WEBHOOK
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.shared_state import StateSession
+from triplewire.broker.model.shared_state import StateSession
 from triplewire.gates.connectors.inputs.settings import InputSettings
 from triplewire.gates.connectors.outputs.output import OutputConnector
 from triplewire.gates.connectors.outputs.sink import OutputSink

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.errors import Overloaded
+from triplewire.broker.model.shared_state import StateSession
 from triplewire.broker.runtime.supervisor import Supervisor
-from triplewire.broker.shared_state import StateSession
 from triplewire.broker.telemetry.section_totals import SectionTotals
 from triplewire.gates.connectors.inputs.connection import describe_connection
 from triplewire.gates.connectors.inputs.settings import InputSettings

@@ -23,7 +23,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
-from triplewire.broker.shared_state import SharedState, StateSession
+from triplewire.broker.model.shared_state import SharedState, StateSession
 from triplewire.broker.wire.mqtt_topics import filters_overlap
 from triplewire.gates.connectors.state.copies import NOTE_SUFFIX, find_running_original
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue

@@ -17,7 +17,7 @@ from triplewire.broker.history.read.listing import describe_history
 from triplewire.broker.history.read.pages import PageReader
 from triplewire.broker.history.read.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.model import Query
-from triplewire.broker.text_files import BOM
+from triplewire.broker.runtime.text_files import BOM
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.broker.wire.serializers import convert_tsv_results
 from triplewire.gates.anonymous import refuse_anonymous_remote_access

@@ -19,8 +19,8 @@ from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException, WebSocketException
 from starlette.requests import HTTPConnection
 
-from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import BrokerError, EngineError, Forbidden
+from triplewire.broker.model.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.rights import (
     GRANTED_USER_PREFIX,
     Access,

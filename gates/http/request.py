@@ -16,8 +16,8 @@ from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, MalformedRequest, RequestTooLarge, UnsupportedMediaType
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.broker.runtime.addresses import format_address
+from triplewire.broker.runtime.text_files import decode_text, detect_encoding
 from triplewire.broker.sparql.long_texts import join_in_chunks
-from triplewire.broker.text_files import decode_text, detect_encoding
 from triplewire.broker.wire.media import bare_media_type, media_type_parameter
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.quotas import QuotaResource, Quotas

@@ -23,7 +23,6 @@ from uuid import uuid4
 import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
-from triplewire.broker.derived_graphs import DerivedKind, SourceGraph
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
@@ -35,6 +34,7 @@ from triplewire.broker.errors import (
     UnsupportedOperation,
 )
 from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDump, Query
+from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples

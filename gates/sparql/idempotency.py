@@ -1,6 +1,6 @@
 """The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
 
-A key belongs to the user who sent it (`broker/key_owners.py`). A *fingerprint* of the request tells a retry from a
+A key belongs to the user who sent it (`broker/model/key_owners.py`). A *fingerprint* of the request tells a retry from a
 different request under the same key. A broker that forwards a request passes on the key's owner and the fingerprint,
 because it authenticates as itself and may encode the request differently.
 """
@@ -15,8 +15,8 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.model import GraphStoreWrite, QuadCounts, Update, UpdateResult
+from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.anonymous import ANONYMOUS_SENDER_ID
 from triplewire.gates.http.request import HttpRequest

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from triplewire.broker.errors import RequestError, TooManyRequests
 from triplewire.broker.outbound.documents import DocumentDownloader
-from triplewire.broker.text_files import transcode_to_utf8
+from triplewire.broker.runtime.text_files import transcode_to_utf8
 from triplewire.broker.wire.documents import RdfDocument
 from triplewire.broker.wire.linked_contexts import may_link_contexts
 from triplewire.broker.wire.parse_errors import describe_parse_error

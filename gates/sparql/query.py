@@ -23,7 +23,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.text_files import BOM
+from triplewire.broker.runtime.text_files import BOM
 from triplewire.broker.wire.media import (
     JSON_RESULTS_FORMAT,
     N_QUADS,

@@ -24,7 +24,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import CoreRequest, NamedCall, QuadDelta, Update, UpdateResult
 from triplewire.broker.rights import Access, GraphSet, Scope
-from triplewire.broker.text_files import BOM
+from triplewire.broker.runtime.text_files import BOM
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_BYTES, decode_bundle, encode_outcomes
 from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES
 from triplewire.broker.wire.results import encode_changed_quad_counts, encode_quad_delta

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.graph_settings import expand_stream_graphs
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.model import BindingsDelta, Notification
+from triplewire.broker.model.coalescing import CoalescedDelta
 
 # The approximate memory size of a row, also used for the envelope of a message.
 ESTIMATED_ROW_BYTES = 200

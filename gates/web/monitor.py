@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.supervisor import Supervisor
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.subscribers.connections import SubscriberConnections
 
 if TYPE_CHECKING:

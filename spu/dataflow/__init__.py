@@ -49,7 +49,7 @@ Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expr
 Oxigraph's value, and asks Oxigraph otherwise (`functions`).
 
 **Limits.** Rules count their *steps*, which are roughly iterations of a loop, and read the clock at intervals of steps
-(`run`). All rules of a write share one time budget (`broker/write_budget.py`), and the state of operators has a
+(`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators has a
 maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the other
 instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous limit on
 steps replaces both limits.

@@ -25,9 +25,9 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.alarm_terms import is_key_property
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Row
+from triplewire.broker.model.alarm_terms import is_key_property
 
 from .codegen import Compiler, JoinFunction, Step
 from .functions import BOOLEANS

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import DeadlineExceeded, RequestError
 from triplewire.broker.model import Bindings, DatasetView, Query
-from triplewire.broker.write_budget import WriteBudget
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.instances import ParameterValue
 from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable

@@ -15,7 +15,7 @@ from pyoxigraph import DefaultGraph, Quad
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
 from triplewire.broker.model.deltas import ChangedQuads
-from triplewire.broker.write_budget import WriteBudget
+from triplewire.broker.runtime.write_budget import WriteBudget
 
 from .compile_queue import CompileQueue
 from .paths import PathTable

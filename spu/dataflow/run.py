@@ -12,7 +12,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import CannotRunOnCore, EvaluationTooSlow
 from triplewire.broker.model import DatasetView, Row, Term
-from triplewire.broker.write_budget import WriteBudget
+from triplewire.broker.runtime.write_budget import WriteBudget
 
 # The state of the dataset before and after a write. The numbers index an `[old, new]` pair, such as `Run.times_ns`.
 OLD, NEW = 0, 1

@@ -13,8 +13,8 @@ from typing import NoReturn
 
 from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Row, VariableValues
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql import tree
-from triplewire.broker.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance

@@ -24,8 +24,8 @@ from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 
 TRIPLES = int(os.environ.get("TRIPLEWIRE_BENCH_TRIPLES", "500000"))
 CURRENT = str(Path(sysconfig.get_path("scripts"), "triplewire"))  # a preloaded fork would not pay for its imports

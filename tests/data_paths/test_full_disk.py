@@ -17,7 +17,7 @@ from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.broker.wire.items import encode_event
 from triplewire.broker.wire.subscribe import decode_broker_message
 

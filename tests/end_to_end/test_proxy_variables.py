@@ -14,7 +14,7 @@ from support.running import RunningBroker
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients.cli import run
 
 pytestmark = pytest.mark.slow

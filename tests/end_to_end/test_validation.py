@@ -21,8 +21,8 @@ from support.validation import (
 )
 from support.waiting import wait_until
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH
 from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 from triplewire.broker.values.namespaces import RDFS, SHACL
 from triplewire.clients import cli
 from triplewire.clients.sparql import SparqlClient

@@ -18,8 +18,8 @@ from support.requirements import ASHRAE_DATA
 from support.stores import EX
 from support.validation import ValidatingBroker, summarize_results
 
-from triplewire.broker.derived_graphs import FAILURE, PENDING, REPORT_GRAPH, DerivedKind
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model.derived_graphs import FAILURE, PENDING, REPORT_GRAPH, DerivedKind
 from triplewire.broker.values.namespaces import OWL, SHACL
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_data("223p")]

@@ -13,14 +13,14 @@ from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.deletion_clock import DeletionClock
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import EvaluationTooSlow, StoreError
 from triplewire.broker.model import ClockTick, CoreRequestOutcome, OffloadedTaskDone
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.server.parts.automation import AutomationPart
 from triplewire.broker.server.parts.section_digests import SectionChanges, SectionDigests
 from triplewire.broker.server.stores import open_store

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import OffloadedTaskDone, Query, UnsubscribeRequest, Update
-from triplewire.broker.write_budget import WriteBudget
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.spu.dataflow.network import DataflowLimits
 
 from .background_evaluation import RandomlyDeferringCore

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import httpx
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.journal.authors import Author
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.journal.undo_plan import UndoPlan
 from triplewire.broker.model import Update
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.update.undo import PendingUndo
 from triplewire.broker.wire.records import ConflictRule
 

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, RdfFormat, parse, serialize
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 from triplewire.broker.values.namespaces import OWL, SHACL
 
 from . import automation

@@ -4,5 +4,5 @@
 Start reading at `steps.py`.
 
 `running.py` reports on those triggers under the rule's name. `rule_set.py` holds the rules in force, and when one is
-edited or removed, it writes the changes that `stored.py` computes. `broker/alarm_terms.py` has the stored names.
+edited or removed, it writes the changes that `stored.py` computes. `broker/model/alarm_terms.py` has the stored names.
 """

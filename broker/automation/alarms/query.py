@@ -8,8 +8,8 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.config import AlarmConfig, Config
 from triplewire.broker.config.problems import translate_setting_errors
-from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.errors import InvalidSetting, MalformedRequest, SparqlSyntaxError
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.diagnosis import syntax_error
 from triplewire.broker.sparql.guard import check_query_limits

@@ -7,7 +7,13 @@ from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.alarm_terms import (
+from triplewire.broker.automation.expiry_rule import ExpiryRule, parse_iri_setting
+from triplewire.broker.automation.trigger_update import TriggerUpdate
+from triplewire.broker.config import Config, NamedUpdateConfig, RetentionConfig
+from triplewire.broker.config.problems import translate_setting_errors
+from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.model import Update
+from triplewire.broker.model.alarm_terms import (
     ALARM,
     CLEARED_AT,
     MISSING_SINCE,
@@ -16,13 +22,7 @@ from triplewire.broker.alarm_terms import (
     SEEN_WHILE_MISSING,
     RuleTerms,
 )
-from triplewire.broker.automation.expiry_rule import ExpiryRule, parse_iri_setting
-from triplewire.broker.automation.trigger_update import TriggerUpdate
-from triplewire.broker.config import Config, NamedUpdateConfig, RetentionConfig
-from triplewire.broker.config.problems import translate_setting_errors
-from triplewire.broker.derived_graphs import SourceGraph, is_derived_graph
-from triplewire.broker.errors import InvalidSetting
-from triplewire.broker.model import Update
+from triplewire.broker.model.derived_graphs import SourceGraph, is_derived_graph
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND

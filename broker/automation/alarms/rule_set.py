@@ -6,12 +6,12 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from triplewire.broker.alarm_terms import list_stored_rules
 from triplewire.broker.automation.retention import RetentionPolicy
 from triplewire.broker.automation.retry import RetrySchedule, is_due
 from triplewire.broker.automation.runner import TriggerRunner
 from triplewire.broker.automation.trigger import Trigger
 from triplewire.broker.engine.core_thread import call_core_catching_errors
+from triplewire.broker.model.alarm_terms import list_stored_rules
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals
 

@@ -36,9 +36,9 @@ from typing import NamedTuple
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker import alarm_terms
-from triplewire.broker.alarm_terms import RuleTerms, get_graph_iri
-from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.model import alarm_terms
+from triplewire.broker.model.alarm_terms import RuleTerms, get_graph_iri
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
 

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.alarm_terms import (
+from triplewire.broker.model import QuadMatcher
+from triplewire.broker.model.alarm_terms import (
     CLEARED_AT,
     MISSING_SINCE,
     OPEN_ALARM,
@@ -21,8 +22,7 @@ from triplewire.broker.alarm_terms import (
     RuleTerms,
     get_graph_iri,
 )
-from triplewire.broker.derived_graphs import SourceGraph
-from triplewire.broker.model import QuadMatcher
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.values.namespaces import XSD
 

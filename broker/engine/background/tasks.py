@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeAlias
 
-from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.engine.query_group import BackgroundQueryGroup
 from triplewire.broker.errors import (
     BrokerError,
@@ -23,6 +22,7 @@ from triplewire.broker.errors import (
     strip_tracebacks,
 )
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, SnapshotPurpose, Subscription, Term
+from triplewire.broker.model.coalescing import CoalescedDelta
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, can_apply_change

@@ -11,12 +11,12 @@ from concurrent.futures import Future
 from itertools import takewhile
 from typing import NamedTuple, cast
 
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.errors import Overloaded, StoreError, UpdateOutcomeUnknown
 from triplewire.broker.history.edit.editing import UNDO_MS
 from triplewire.broker.history.edit.edits import Edit, EditOutcome
 from triplewire.broker.history.points import MIN_TIME_US, Position
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .backlog import Backlog
 from .change import BATCH_BYTES, Change, estimate_bytes

@@ -7,7 +7,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from triplewire.broker.derived_graphs import SourceSelections
+from triplewire.broker.model.derived_graphs import SourceSelections
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
-from triplewire.broker.lifecycle import Status
+from triplewire.broker.model.lifecycle import Status
 from triplewire.gates.tls import ServerCertificate
 
 

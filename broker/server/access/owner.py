@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from triplewire.broker.config import Config
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.broker.runtime.supervisor import Supervisor
 
 log = logging.getLogger("triplewire.broker.app")

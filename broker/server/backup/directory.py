@@ -41,8 +41,8 @@ from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_di
 from triplewire.broker.journal.recovery import check_is_not_incomplete_backup
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers
-from triplewire.broker.owner_file import OWNER_FILE_NAME, OwnerFile
 from triplewire.broker.runtime.file_copies import copy_file, copy_locked_database, list_database_files
+from triplewire.broker.runtime.owner_file import OWNER_FILE_NAME, OwnerFile
 from triplewire.broker.runtime.privacy import find_umask_like
 
 from .manifest import MANIFEST_FILE_NAME, read_manifest, write_manifest

@@ -27,13 +27,13 @@ from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.journal.point_in_time import PointInTime
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
+from triplewire.broker.model.shared_state import StateChanges, StateSession
 from triplewire.broker.replication.backup import fill_unused_topics
 from triplewire.broker.replication.journal_state import JournalState, encode_state_changes
 from triplewire.broker.security.cluster import read_local_entries
 from triplewire.broker.security.cluster_key import ClusterKey
 from triplewire.broker.security.shared_entries import SECURITY_NAMESPACE, encrypt_entries
 from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka, decode_ages
-from triplewire.broker.shared_state import StateChanges, StateSession
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.connectors.state.copies import NOTE_SUFFIX
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue

@@ -18,7 +18,6 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
-from triplewire.broker.deletion_clock import CLOCK_FILE_NAME, ClockState
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
@@ -28,6 +27,7 @@ from triplewire.broker.journal.receipts import (
 )
 from triplewire.broker.journal.recovery import INCOMPLETE_BACKUP_FILE_NAME
 from triplewire.broker.journal.repair import repair as repair_journal
+from triplewire.broker.runtime.deletion_clock import CLOCK_FILE_NAME, ClockState
 from triplewire.broker.runtime.file_copies import check_database, copy_locked_database, list_database_files
 from triplewire.broker.runtime.files import fsync_folder, set_aside
 from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, decode_ages

@@ -1,1 +1,1 @@
-"""The parts of a broker whose settings can be reloaded. `broker/lifecycle.py` explains their life cycle."""
+"""The parts of a broker whose settings can be reloaded. `broker/model/lifecycle.py` explains their life cycle."""

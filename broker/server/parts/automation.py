@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.alarm_terms import list_stored_rules
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.derived_graphs import SourceGraph
-from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import ClockTick
+from triplewire.broker.model.alarm_terms import list_stored_rules
+from triplewire.broker.model.derived_graphs import SourceGraph
+from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.rights import Rights
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore

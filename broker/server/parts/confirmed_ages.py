@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from triplewire.broker.errors import BrokerError
+from triplewire.broker.model.shared_state import SharedState
 from triplewire.broker.runtime.files import set_aside, write_atomically
-from triplewire.broker.shared_state import SharedState
 
 log = logging.getLogger("triplewire.broker.settings")
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from triplewire.broker.config import Config, InputConfig, OutputConfig
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.lifecycle import Change, Reason, Status
 from triplewire.broker.model import Query
+from triplewire.broker.model.lifecycle import Change, Reason, Status
 from triplewire.broker.replication import forwarded_elements, forwarded_posts
 from triplewire.broker.rights import Scope
 from triplewire.gates.connectors import gate, post_gate

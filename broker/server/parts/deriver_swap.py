@@ -9,9 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback, Validator, ignore_before_write
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta

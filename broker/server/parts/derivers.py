@@ -11,7 +11,7 @@ from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import ConfigError, InvalidSetting, NotTheJournalWriter
-from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
+from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.telemetry.section_totals import SectionTotals
 
 from .deriver_swap import DeriverSections, DeriverSwap, start_derivers

@@ -19,9 +19,9 @@ from triplewire.broker.history.reload.past_switches import Stage, find_switches,
 from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.history.reload.row_scan import limit_duration
 from triplewire.broker.history.switch import HistorySwitch
-from triplewire.broker.lifecycle import Change, Reason, Transaction
+from triplewire.broker.history.writer_definitions import WriterDefinitions
+from triplewire.broker.model.lifecycle import Change, Reason, Transaction
 from triplewire.broker.runtime.tasks import run_in_worker
-from triplewire.broker.writer_definitions import WriterDefinitions
 
 from .confirmed_ages import AgesInFile
 from .history_service import HistoryService

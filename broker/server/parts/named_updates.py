@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
-from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.lifecycle import Change
+from triplewire.broker.model.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
+from triplewire.broker.model.lifecycle import Change
 from triplewire.gates.named_updates.registry import NamedUpdates
 
 from .part import Part, PartContext, Transition

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.alarm_terms import ABOUT, NAMESPACE, OPEN_ALARM, RULE, SINCE
 from triplewire.broker.automation.alarms.rule import find_rule_graphs
 from triplewire.broker.config import Config, OutputConfig
-from triplewire.broker.derived_graphs import SourceGraph
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
+from triplewire.broker.model.alarm_terms import ABOUT, NAMESPACE, OPEN_ALARM, RULE, SINCE
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import parse_query

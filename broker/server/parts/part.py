@@ -1,4 +1,4 @@
-"""The interface of a part, and what a part gets from the broker. `broker/lifecycle.py` explains the phases."""
+"""The interface of a part, and what a part gets from the broker. `broker/model/lifecycle.py` explains the phases."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.lifecycle import Change, Reason, Status
+from triplewire.broker.model.lifecycle import Change, Reason, Status
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.broker.server.engine import Engine

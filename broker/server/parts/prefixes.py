@@ -12,7 +12,7 @@ from triplewire.broker.config import Config, SparqlConfig
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
-from triplewire.broker.lifecycle import Change, Transaction
+from triplewire.broker.model.lifecycle import Change, Transaction
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 
 from .part import Part, PartContext, Transition

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from triplewire.broker.automation.alarms.stored import QuadChanges, StoredAlarms
 from triplewire.broker.config import Config
 from triplewire.broker.config.graph_settings import expand_output_graphs
-from triplewire.broker.derived_graphs import SourceGraph
+from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 from triplewire.spu.analysis.analysis import analyze_query

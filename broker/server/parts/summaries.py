@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from triplewire.broker.config import Config, SummaryConfig
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.lifecycle import Change, Reason, Status
+from triplewire.broker.model.lifecycle import Change, Reason, Status
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 

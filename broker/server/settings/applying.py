@@ -1,4 +1,4 @@
-"""Putting settings in force: the one path of a start, a reload and a takeover. `broker/lifecycle.py` has its phases."""
+"""Putting settings in force: the one path of a start, a reload and a takeover. `broker/model/lifecycle.py` has its phases."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, ShuttingDown
-from triplewire.broker.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model import CoreRequestOutcome
+from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.server.parts.part import Part, PartContext, Transition
 from triplewire.broker.server.parts.section_digests import SectionChanges

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from triplewire.broker.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import describe_omitted_own_graphs, select_source_graphs
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ClientError, ConfigError, InvalidSetting, StoreError
+from triplewire.broker.model.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.gates.tls import create_server_context
 

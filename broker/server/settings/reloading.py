@@ -20,8 +20,8 @@ from triplewire.broker.config.graph_settings import list_names_read_at_start
 from triplewire.broker.config.locations import locate_invalid_setting
 from triplewire.broker.config.problems import list_problems
 from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
-from triplewire.broker.lifecycle import Reason, Status
 from triplewire.broker.model import Query
+from triplewire.broker.model.lifecycle import Reason, Status
 from triplewire.broker.server.access.credentials import ReloadableCredentials
 from triplewire.broker.server.parts.section_digests import SectionChanges
 from triplewire.broker.values.graph_names import expand_graph_name

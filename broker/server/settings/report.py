@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from triplewire.broker.lifecycle import Change
+from triplewire.broker.model.lifecycle import Change
 from triplewire.broker.server.parts.section_digests import SectionChanges
 
 _MAX_PROBLEM_CHARS = 1000

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from triplewire.broker import config
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.text_files import parse_toml
+from triplewire.broker.runtime.text_files import parse_toml
 
 from .checking import check_settings
 

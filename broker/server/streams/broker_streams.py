@@ -8,11 +8,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.broker.config import Config
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.lifecycle import Status
 from triplewire.broker.model import Query
+from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.security.authority import Authority

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from click.core import ParameterSource
 
-from triplewire.broker.redaction import redact_url
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.values.graph_names import is_absolute_iri
+from triplewire.broker.values.redaction import redact_url
 from triplewire.broker.values.times import parse_time_option
 from triplewire.clients.commands.common import (
     CredentialAndTlsOptions,

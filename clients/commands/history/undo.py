@@ -7,7 +7,7 @@ import sys
 
 import click
 
-from triplewire.broker.redaction import redact_url
+from triplewire.broker.values.redaction import redact_url
 from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.loading.dataset_undo import undo_import

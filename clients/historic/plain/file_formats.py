@@ -8,7 +8,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.runtime.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.parquet_files import PARQUET_MAGIC
 from triplewire.clients.historic.sources.unpacked import read_content_heads

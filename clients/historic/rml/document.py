@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
-from triplewire.broker.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import MappingError, MappingProblem, format_did_you_mean
 

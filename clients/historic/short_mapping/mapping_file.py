@@ -33,7 +33,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.text_files import parse_toml
+from triplewire.broker.runtime.text_files import parse_toml
 from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN
 from triplewire.clients.historic.plain.file_formats import detect_record_format

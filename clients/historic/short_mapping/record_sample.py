@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from triplewire.broker.text_files import detect_encoding, explain_syntax_error
+from triplewire.broker.runtime.text_files import detect_encoding, explain_syntax_error
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import (

@@ -13,7 +13,7 @@ from itertools import filterfalse, islice, pairwise
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.runtime.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,

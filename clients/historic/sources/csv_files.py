@@ -21,7 +21,7 @@ from typing import Final
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.runtime.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason

@@ -36,7 +36,7 @@ from triplewire.broker.rdf_files.compression import (
     decompress,
     detect_compression,
 )
-from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.runtime.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.part_files import is_local_path, to_local_path

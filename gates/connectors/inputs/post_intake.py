@@ -34,8 +34,8 @@ from triplewire.broker.errors import (
     StoreError,
     UpdateTimedOut,
 )
-from triplewire.broker.key_owners import split_key_owner
 from triplewire.broker.model import ElementOutcome
+from triplewire.broker.model.key_owners import split_key_owner
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.post import OWNER_OF_GENERATED_KEYS, Post, PostOutcome

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
+from triplewire.broker.model.shared_state import StateSession
 from triplewire.broker.runtime.files import fsync_descriptor
-from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.events import (
     OutputEvent,
     OutputMessageRows,

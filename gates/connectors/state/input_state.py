@@ -10,8 +10,8 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
+from triplewire.broker.model.shared_state import StateSession
 from triplewire.broker.runtime.sqlite import insert_rows
-from triplewire.broker.shared_state import StateSession
 from triplewire.gates.connectors.fingerprints import FEED_ID_PREFIX
 from triplewire.gates.connectors.message import InputMessage
 

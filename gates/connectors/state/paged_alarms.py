@@ -19,8 +19,8 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
-from triplewire.broker.alarm_terms import NAMESPACE
 from triplewire.broker.config.connectors import OutputConfig
+from triplewire.broker.model.alarm_terms import NAMESPACE
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange, list_placeholder_names
 

@@ -16,7 +16,7 @@ import sqlite3
 from collections.abc import Mapping
 from typing import Any
 
-from triplewire.broker.shared_state import SharedState, StateChanges
+from triplewire.broker.model.shared_state import SharedState, StateChanges
 
 _NEWER_ENTRY_PREFIXES = ('["set_aside', '["losses"', '["positions"')
 

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.model.shared_state import StateSession
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqlite_errors
-from triplewire.broker.shared_state import StateSession
 
 from .shared_tables import SharedTables
 

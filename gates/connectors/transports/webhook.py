@@ -22,7 +22,7 @@ import httpx
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.outbound.retry_after import parse_retry_after
-from triplewire.broker.redaction import describe_unreadable_secret
+from triplewire.broker.values.redaction import describe_unreadable_secret
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.outputs.body import compile_body_templates
 from triplewire.gates.connectors.outputs.placeholders import SparqlJsonRow, TemplateParser

@@ -22,11 +22,11 @@ import httpx
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, ClientError, ProtocolError
 from triplewire.broker.outbound.http import create_async_http_client
-from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tls import client_context
 from triplewire.broker.runtime.token_source import TokenSource
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.protocol.statuses import (

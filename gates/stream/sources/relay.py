@@ -22,10 +22,10 @@ import httpx
 from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError, ConnectionLost, format_reason
 from triplewire.broker.outbound.http import create_async_http_client
-from triplewire.broker.redaction import redact_url_credentials
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.telemetry.losses import LossReport
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError

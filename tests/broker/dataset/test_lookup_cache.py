@@ -21,9 +21,9 @@ from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.lookup_cache import LookupCache
 from triplewire.broker.dataset.offline import OfflineRdfLoader
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta, Query, Update
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 
 A, B, P, Q, G = (NamedNode(EX + name) for name in "abpqg")
 PADDED_ONE = Literal("01", datatype=Literal(1).datatype)  # matches 1 in the store

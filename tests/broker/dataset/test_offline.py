@@ -13,8 +13,8 @@ from support.examples import examples, slow_after
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import INFERRED_GRAPH, is_derived_graph
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, is_derived_graph
 
 GRAPH = NamedNode("urn:g")
 RULES = {"rules": ["rdfs-plus"], "graphs": [GRAPH.value]}

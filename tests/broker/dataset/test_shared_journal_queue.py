@@ -10,11 +10,11 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.shared_journal_queue import SharedJournalQueue
-from triplewire.broker.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, UpdateOutcomeUnknown
 from triplewire.broker.journal.feed import JournalFeedParser
 from triplewire.broker.journal.record import decode_record
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
 
 G = NamedNode("urn:g")
 

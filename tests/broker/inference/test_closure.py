@@ -19,8 +19,8 @@ from support.automation import (
 )
 from support.examples import examples, slow_after
 
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import StoreError
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.store.protocol import ignore_before_write
 
 QUERIES = (

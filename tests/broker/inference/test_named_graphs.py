@@ -23,7 +23,6 @@ from support.examples import examples, slow_after
 from support.reference_updates import apply_reference_update
 from support.stores import EX
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, Forbidden, InvalidSetting, RequestTooLarge, StoreError
 from triplewire.broker.model import (
     ClockTick,
@@ -32,6 +31,7 @@ from triplewire.broker.model import (
     JournalReplayRequest,
     Update,
 )
+from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rights import Rights
 from triplewire.broker.store.protocol import ignore_before_write
 

@@ -6,9 +6,9 @@ import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, compute_naive_closure
 from support.stores import PROLOGUE
 
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import ConfigError, DeadlineExceeded, Forbidden, RequestTooLarge
 from triplewire.broker.model import Update
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 
 RULES = {"rules": ["rdfs-plus"]}
 SCHEMA = "INSERT DATA { :C rdfs:subClassOf :D . :D rdfs:subClassOf :E }"

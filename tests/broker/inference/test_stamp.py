@@ -16,10 +16,10 @@ from support.stores import EX
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.inference.reasoner import RuleReasoner
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 
 INVERSE_RULE = "CONSTRUCT { ?o :q ?s } WHERE { ?s :p ?o }\n"
 SCHEMA = "INSERT DATA { :C rdfs:subClassOf :D . :a a :C }"

@@ -7,7 +7,7 @@ import re
 import httpx
 import pytest
 
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 from triplewire.gates.http.router import Router

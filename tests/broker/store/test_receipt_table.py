@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.journal.receipts import convert_legacy_key_counters
-from triplewire.broker.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.model import IdempotencyReceipt
+from triplewire.broker.model.key_owners import compute_user_tag, format_key_owner
 from triplewire.broker.store.receipt_table import (
     MAX_BUSY_KEY_PREFIXES,
     MAX_NUMBERED_KEY_PREFIXES,

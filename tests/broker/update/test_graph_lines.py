@@ -9,9 +9,9 @@ import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 from support.large_writes import VALUES
 
-from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.line_sets import format_line, parse_lines
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.store.cached_view import CachedStoreView
 from triplewire.broker.update.graph_lines import dump_graph, is_unchanged_small_graph
 

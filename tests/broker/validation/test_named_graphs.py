@@ -26,9 +26,9 @@ from support.stores import EX
 from support.validation import SENSOR_SHAPE, ValidatingBroker, summarize_results
 
 from triplewire.broker.config import LimitsConfig, ValidationConfig
-from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.validation.data_graph import DataGraph, GraphChanges, StoreReader
 from triplewire.broker.validation.interpreter import Interpreter
 from triplewire.broker.validation.paths import Step

@@ -8,7 +8,7 @@ import pytest
 from support.examples import slow_after
 from support.validation import ValidatingBroker, summarize_results
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 
 SKIP = {"skip_unsupported": True}
 SHAPE_COUNT = 7

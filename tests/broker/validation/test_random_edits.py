@@ -12,8 +12,8 @@ from support.shape_generation import COMPONENTS, PATH_KINDS, TARGET_KINDS, Shape
 from support.stores import EX
 from support.validation import ValidatingBroker, parse_turtle, summarize_results, to_rdflib, validate_with_pyshacl
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH
 from triplewire.broker.errors import StoreError, ValidationFailed
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 
 pytestmark = pytest.mark.hypothesis
 

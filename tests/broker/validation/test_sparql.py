@@ -11,9 +11,9 @@ from support.clocked import time_literal
 from support.stores import EX
 from support.validation import ValidatingBroker, parse_turtle
 
-from triplewire.broker.derived_graphs import FAILURE, PENDING, REPORT_GRAPH, DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge, ValidationFailed
 from triplewire.broker.model import ClockTick, GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model.derived_graphs import FAILURE, PENDING, REPORT_GRAPH, DerivedKind
 
 DECLARATION = f': sh:declare [ sh:prefix "" ; sh:namespace "{EX}" ] .\n'
 NORTH, SOUTH = (DerivedKind.REPORT.name_graph(NamedNode(EX + name)) for name in ("north", "south"))

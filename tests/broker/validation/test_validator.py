@@ -9,7 +9,6 @@ from support.clocked import time_literal
 from support.stores import EX
 from support.validation import SENSOR_SHAPE, ValidatingBroker
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.errors import (
     DeadlineExceeded,
     Forbidden,
@@ -17,6 +16,7 @@ from triplewire.broker.errors import (
     ValidationFailed,
 )
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.rights import Rights
 
 REFUSE = {"refuse": True}

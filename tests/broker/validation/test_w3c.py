@@ -11,9 +11,9 @@ from pyoxigraph import NamedNode, RdfFormat, parse, serialize
 from support.requirements import SHACL_DATA
 from support.validation import ValidatingBroker, summarize_results
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
+from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.values.namespaces import SHACL
 

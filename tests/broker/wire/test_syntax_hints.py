@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.text_files import parse_toml
+from triplewire.broker.runtime.text_files import parse_toml
 from triplewire.jsap.documents import MalformedProfile, parse_document
 
 

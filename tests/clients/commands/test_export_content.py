@@ -12,7 +12,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, parse, serializ
 from support.examples import examples
 from support.random_quads import GRAPHS, generate_quads
 
-from triplewire.broker.derived_graphs import INFERRED_GRAPH, DerivedKind
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind
 from triplewire.broker.rdf_files.line_spool import LineSpool
 from triplewire.broker.wire.dumps import DumpMarkers, build_marker
 from triplewire.clients.commands.export_content import ExportContent

@@ -12,7 +12,7 @@ from support.reloading import ReloadableBroker
 from support.running import RunningBroker
 from support.value_histories import VALUES
 
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients import cli
 
 PROBLEMS = {"core": {"since": "2026-05-04T12:00:00+00:00", "reason": "no answer"}}

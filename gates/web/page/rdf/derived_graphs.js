@@ -1,4 +1,4 @@
-// The graphs that the broker derives from the user's graphs. broker/derived_graphs.py defines their names.
+// The graphs that the broker derives from the user's graphs. broker/model/derived_graphs.py defines their names.
 
 import { isValidIri } from "./prefixes.js";
 

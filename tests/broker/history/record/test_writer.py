@@ -26,11 +26,11 @@ from support.value_histories import (
 )
 from support.waiting import wait_until
 
-from triplewire.broker.deletion_clock import DeletionClock
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.record.change import Change
 from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.history.record.writer import HistoryWriter
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue
 

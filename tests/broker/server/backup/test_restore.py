@@ -18,7 +18,7 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients import cli
 
 GRAPHS = [NamedNode("urn:g1"), NamedNode("urn:g2")]

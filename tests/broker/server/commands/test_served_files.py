@@ -9,7 +9,7 @@ import pytest
 from pyoxigraph import NamedNode
 from support.running import RunningBroker
 
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.server import app
 from triplewire.clients import cli
 

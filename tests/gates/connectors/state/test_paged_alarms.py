@@ -11,9 +11,9 @@ from contextlib import closing
 import pytest
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.alarm_terms import RuleTerms
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError
+from triplewire.broker.model.alarm_terms import RuleTerms
 from triplewire.broker.wire.results import encode_term
 from triplewire.gates.connectors.events import QueryResultsChange
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Literal
 
-from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.model import BindingsDelta
+from triplewire.broker.model.coalescing import CoalescedDelta
 
 VARS = ("x", "y")
 terms = st.none() | st.integers(0, 2).map(Literal)

@@ -24,8 +24,8 @@ from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
-from .runtime.clock import seconds_since_boot
-from .runtime.files import write_atomically
+from .clock import seconds_since_boot
+from .files import write_atomically
 
 log = logging.getLogger("triplewire.broker.clock")
 

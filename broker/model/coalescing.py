@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from .model import BindingsDelta, Row
+from .queries import BindingsDelta
+from .terms import Row
 
 
 class CoalescedDelta:

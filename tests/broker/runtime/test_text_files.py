@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.wire.documents import RdfDocument, to_ntriples
 
 

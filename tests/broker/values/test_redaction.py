@@ -5,7 +5,7 @@ import pytest
 from support.running import RunningBroker
 from support.waiting import wait_until
 
-from triplewire.broker.redaction import redact_url_credentials
+from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.clients.cli import run
 
 HOOK = '[outputs.a]\nquery = "SELECT * {}"\n'

@@ -21,9 +21,9 @@ from urllib.parse import quote, unquote
 
 from pyoxigraph import DefaultGraph, NamedNode, Store
 
-from .errors import Forbidden, InvalidSetting
-from .rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, Rights
-from .values.graph_names import is_absolute_iri
+from triplewire.broker.errors import Forbidden, InvalidSetting
+from triplewire.broker.rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, Rights
+from triplewire.broker.values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
 

@@ -9,7 +9,7 @@ version 0.6 ignores, so that brokers of both versions recognize each other's ret
 
 from __future__ import annotations
 
-from .rights import hash_token
+from triplewire.broker.rights import hash_token
 
 _SEPARATOR = "\N{NO-BREAK SPACE}for\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 _TAG_BYTES = 12

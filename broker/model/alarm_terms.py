@@ -7,7 +7,7 @@ from typing import NamedTuple
 from pyoxigraph import DefaultGraph, NamedNode
 
 from .derived_graphs import SourceGraph
-from .model import QuadMatcher
+from .views import QuadMatcher
 
 NAMESPACE = "urn:triplewire:"
 ACKNOWLEDGE_UPDATE_NAME = "acknowledge_alarm"

@@ -7,7 +7,7 @@ import random
 import pytest
 from support.examples import slow_after
 
-from triplewire.broker.deletion_clock import (
+from triplewire.broker.runtime.deletion_clock import (
     CLOCK_FILE_NAME,
     DeletionClock,
     load_clock_state,

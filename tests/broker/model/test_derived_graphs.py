@@ -11,7 +11,9 @@ from support.stores import EX
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import (
+from triplewire.broker.errors import Forbidden, InvalidSetting
+from triplewire.broker.model import ClockTick, JournalReplayRequest, QuadDelta
+from triplewire.broker.model.derived_graphs import (
     INFERRED_GRAPH,
     REPORT_GRAPH,
     DerivedKind,
@@ -19,8 +21,6 @@ from triplewire.broker.derived_graphs import (
     extend_rights,
     parse_derived_graph,
 )
-from triplewire.broker.errors import Forbidden, InvalidSetting
-from triplewire.broker.model import ClockTick, JournalReplayRequest, QuadDelta
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.wire.dumps import DumpMarkers
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import EvaluationTooSlow
-from triplewire.broker.write_budget import WriteBudget
+from triplewire.broker.runtime.write_budget import WriteBudget
 
 
 def run_heavy_query(budget):

@@ -32,7 +32,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .model import CoreRequestOutcome
+from .core import CoreRequestOutcome
 
 
 class Reason(enum.Enum):
