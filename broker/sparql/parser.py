@@ -179,11 +179,6 @@ class SparqlTextRewriter:
         """Insert text after the token that begins at `offset`."""
         self.replace(offset, offset + 1, f"{self.text_between(offset, offset + 1)} {text}")
 
-    def insert_between(self, offset: int, text: str) -> None:
-        """Append text to the gap before the token at `offset`, where it survives edits of the tokens on either side."""
-        gap = self._find_gap(offset)
-        self._texts[gap] = f"{self._texts[gap]} {text}".strip()
-
     def enclose_content(self, group: GroupGraphPattern, opening: str, closing: str) -> None:
         """Insert texts after a group's opening brace and before its closing brace, around all earlier insertions."""
         start, end = group.start_offset, group.end_offset

@@ -1,9 +1,9 @@
 """The validator, which extends the delta of each update by the change of the reports before the delta is written.
 
-The reports are graphs of the dataset (`broker/model/derived_graphs.py`), so queries, subscriptions, the journal and followers
-need to know nothing about shapes. They are also all that validation remembers: the checks to repeat are found in the
-data (dependencies.py), and their earlier results in the report (report.py). An update that is refused, fails or is
-rolled back therefore leaves nothing behind.
+The reports are graphs of the dataset (`broker/model/derived_graphs.py`), so queries, subscriptions, the journal and
+followers need to know nothing about shapes. They are also all that validation remembers: the checks to repeat are found
+in the data (dependencies.py), and their earlier results in the report (report.py). An update that is refused, fails or
+is rolled back therefore leaves nothing behind.
 
 The results of SPARQL constraints and targets are not part of that delta. They follow in a write of their own
 (query_results.py), and the validator leaves them as they are.

@@ -1,8 +1,8 @@
 """Telling the asserted quads of a dump from those that the broker has derived.
 
-A dump includes the derived graphs (`broker/model/derived_graphs.py`). So it has each inferred triple twice: in its own graph,
-and as a *marker* in that graph's graph of inferred triples. The two lines can be any distance apart, in either order.
-Loading a dump means inserting its asserted quads, from which the receiving broker derives the others again.
+A dump includes the derived graphs (`broker/model/derived_graphs.py`). So it has each inferred triple twice: in its own
+graph, and as a *marker* in that graph's graph of inferred triples. The two lines can be any distance apart, in either
+order. Loading a dump means inserting its asserted quads, from which the receiving broker derives the others again.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
 
-A key belongs to the user who sent it (`broker/model/key_owners.py`). A *fingerprint* of the request tells a retry from a
-different request under the same key. A broker that forwards a request passes on the key's owner and the fingerprint,
+A key belongs to the user who sent it (`broker/model/key_owners.py`). A *fingerprint* of the request tells a retry from
+a different request under the same key. A broker that forwards a request passes on the key's owner and the fingerprint,
 because it authenticates as itself and may encode the request differently.
 """
 

@@ -101,11 +101,6 @@ class Network:
         """The dataset's function for lookups. It is not kept, because it would keep a replaced store open."""
         return self._dataset.match_quads
 
-    @property
-    def table_count(self) -> int:
-        """The number of tables that plans use."""
-        return len(self._user_counts)
-
     def acquire_tables(self, plan: Plan) -> dict[Source, QuadTable | PathTable]:
         """Return the tables that a plan reads. Each exists until it has been released as often as acquired."""
         sources = dict.fromkeys(lookup.source for lookup in plan.list_lookups())

@@ -20,11 +20,11 @@ from support.histories import (
     run,
     run_history_in_background,
 )
+from support.plain_mapping import map_rows
 from support.running import RunningBroker
 
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plain.evaluation import map_rows
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "5000"))
 TIMEOUT_S = 300

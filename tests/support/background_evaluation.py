@@ -220,7 +220,7 @@ class RandomlyDeferringCore:
         """End all subscriptions, and check that the dataflow keeps nothing."""
         while self.results_by_spuid:
             self.unsubscribe()
-        assert (self.subscriptions.network.table_count, self.subscriptions.network.state_row_count) == (0, 0)
+        assert (len(self.subscriptions.network._user_counts), self.subscriptions.network.state_row_count) == (0, 0)
         assert self.subscriptions.network.window_row_count == 0
 
 

@@ -28,9 +28,9 @@ from typing import Any
 
 from pyoxigraph import BlankNode, CanonicalizationAlgorithm, Dataset, NamedNode, Quad, RdfFormat, parse
 
+from support.plain_mapping import map_sources
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.lexical import skolem_iri_prefix
-from triplewire.clients.historic.plain.evaluation import map_sources
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
 from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.rml.mapping import read_rml

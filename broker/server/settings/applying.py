@@ -1,4 +1,4 @@
-"""Putting settings in force: the one path of a start, a reload and a takeover. `broker/model/lifecycle.py` has its phases."""
+"""Putting settings in force: the one path of a start, a reload and a takeover. `model/lifecycle.py` has its phases."""
 
 from __future__ import annotations
 

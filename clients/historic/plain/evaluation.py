@@ -77,29 +77,6 @@ def format_quad(quad: Quad) -> str:
     return f"{' '.join(quad)} ."
 
 
-def map_rows(rows: Sequence[Row], mapping: MappingPlan) -> tuple[set[str], list[tuple[int, RowRejectionReason]]]:
-    """Apply a mapping with one source. Return the N-Quads lines, and the index and reason of each rejection."""
-    (source,) = mapping.sources
-    lines, rejections = map_sources({source.name: rows}, mapping)
-    return lines, [(index, reason) for _, index, reason in rejections]
-
-
-def map_sources(
-    rows: Mapping[str, Sequence[Row]], mapping: MappingPlan
-) -> tuple[set[str], list[tuple[str, int, RowRejectionReason]]]:
-    """Apply a mapping to the rows of several sources. A rejected row is listed once for each reason."""
-    lines: set[str] = set()
-    rejections: list[tuple[str, int, RowRejectionReason]] = []
-    for source in mapping.sources:
-        mapper = SourceMapper(mapping, source, rows)
-        for index, row in enumerate(rows[source.name]):
-            if mapper.accepts(row):
-                mapped = mapper.map_row(row)
-                lines.update(map(format_quad, mapped.quads))
-                rejections += [(source.name, index, reason) for reason in sorted(mapped.reasons)]
-    return lines, rejections
-
-
 class SourceMapper:
     """The rules of a mapping for one source.
 

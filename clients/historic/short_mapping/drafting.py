@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.errors import HistoryError, SourceError
+from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
@@ -87,18 +87,6 @@ class MappingDraft:
     """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
     header_line: int = 0
     """The number of the line that is used as the header, or 0 if there is none."""
-
-
-def draft_mapping_from_csv(path: Path) -> str:
-    """Guess how a CSV file's columns map to sensor observations, and return that mapping as TOML text.
-
-    Raises:
-        SourceError: The file cannot be read, or has no column of numbers.
-    """
-    draft = draft_mapping(path)
-    if not draft.value_columns:
-        raise SourceError(f"{path}: {draft.failure}")
-    return draft.text
 
 
 def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> MappingDraft:

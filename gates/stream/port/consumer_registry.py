@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, ValuesView
+from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import StreamGateConfig
@@ -48,10 +48,6 @@ class ConsumerRegistry:
 
     def __len__(self) -> int:
         return len(self._groups_by_feed_and_endpoint)
-
-    def list_consumer_groups(self) -> ValuesView[FanoutOrLongPollGroup]:
-        """Return all groups of clients that read the same stream, as streaming responses or as long polls."""
-        return self._groups_by_feed_and_endpoint.values()
 
     @property
     def active_format_count(self) -> int:

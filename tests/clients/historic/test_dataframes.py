@@ -13,13 +13,13 @@ from urllib.parse import quote
 import pytest
 from py4j.java_gateway import GatewayClient
 from pyspark.errors import AnalysisException
+from support.plain_mapping import map_rows
 from support.spark import s3_settings
 
 from triplewire.clients.historic import load_quads, map_to_quads
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.sources.sources import wrap_dataframe
 from triplewire.clients.historic.spark.internals import get_jvm
 

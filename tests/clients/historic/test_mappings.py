@@ -7,9 +7,9 @@ import io
 from pathlib import Path
 
 import pytest
+from support.plain_mapping import map_rows
 
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plan import RowRejectionReason
 
 EXAMPLES = Path(__file__).parents[3] / "conf" / "historic"

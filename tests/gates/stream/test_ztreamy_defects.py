@@ -98,7 +98,7 @@ async def test_stalled_consumers_buffer_a_bounded_number_of_bytes():
             await port.publish(number, body=bytes(100_000))
             await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
         assert await reading == [str(number) for number in range(200)]
-        (fanout,) = port.server._consumers.list_consumer_groups()
+        (fanout,) = port.server._consumers._groups_by_feed_and_endpoint.values()
         (output,) = fanout._broadcasters
         consumers = [*output._catching_up_consumers, *output._direct_consumers.list_consumers()]
         unread = [each.transport.get_write_buffer_size() for each in consumers]

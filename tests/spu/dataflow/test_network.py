@@ -103,16 +103,16 @@ def test_tables_and_state_are_freed_when_their_last_subscriber_leaves(text):
         (hall, attic), (second_hall, second_attic) = start_for_rooms(core, text), start_for_rooms(core, text)
         for room in (":hall", ":attic"):
             core.update(insert_sensors(room, range(5)))
-        table_count, state_row_count = shared.table_count, shared.state_row_count
+        table_count, state_row_count = len(shared._user_counts), shared.state_row_count
         assert table_count
         assert bool(state_row_count) == (text in STATEFUL_QUERIES)
         core.stop(hall)
         core.stop(attic)
-        assert (shared.table_count, shared.state_row_count) == (table_count, state_row_count)
+        assert (len(shared._user_counts), shared.state_row_count) == (table_count, state_row_count)
         core.stop(second_hall)
-        assert (shared.table_count, shared.state_row_count * 2) == (table_count, state_row_count)
+        assert (len(shared._user_counts), shared.state_row_count * 2) == (table_count, state_row_count)
         core.stop(second_attic)
-        assert (shared.table_count, shared.state_row_count, core.subscriptions.query_group_count) == (0, 0, 0)
+        assert (len(shared._user_counts), shared.state_row_count, core.subscriptions.query_group_count) == (0, 0, 0)
 
         core.update("DELETE WHERE { ?s :v 1 }")  # a cache that had been kept would miss this
         start_for_rooms(core, text)
@@ -124,7 +124,7 @@ def test_plans_share_their_tables_and_cached_lookups():
     core = CountingCore([":a :in :hall"])
     core.subscribe("SELECT ?v { ?s :in ?r ; :v ?v }")
     core.subscribe("SELECT ?r (COUNT(?v) AS ?n) { ?s :in ?r ; :v ?v } GROUP BY ?r")
-    assert (core.registry.query_group_count, core.registry.network.table_count) == (2, 2)
+    assert (core.registry.query_group_count, len(core.registry.network._user_counts)) == (2, 2)
     for value, lookups in ((1, 1), (2, 0)):
         assert len(core.update(f"INSERT DATA {{ :a :v {value} }}")) == 2
         assert core.store.lookups == lookups
@@ -224,4 +224,4 @@ def test_each_table_gets_the_changes_of_its_graphs(monkeypatch, max_stored_chang
             core.assert_results_are_current()
         for spuid in leaving:
             core.unsubscribe(spuid)
-    assert core.registry.network.table_count == 0
+    assert len(core.registry.network._user_counts) == 0

@@ -8,6 +8,7 @@ from functools import reduce
 
 import pytest
 from support.joined_readings import SENSOR_COUNT, write_joined_readings
+from support.plain_mapping import map_sources
 from support.record_lines import lines_in
 from support.spark import describe_plans
 
@@ -19,7 +20,6 @@ from triplewire.clients.historic.execution.execution import (
 from triplewire.clients.historic.execution.joins import build_joined_quad_records
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plain.evaluation import map_sources
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     MappingPlan,

@@ -8,10 +8,10 @@ import string
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
+from support.plain_mapping import map_rows
 from support.record_lines import lines_in
 
 from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     LookupTableExpression,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from support.plain_mapping import map_rows
 from support.tables import mapping_of
 
 from triplewire.clients.historic.execution.term_maps import build_constant_term
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plan import ConstantTerm, QuadMappingRule, TermMap, TermType
 
 XSD = "http://www.w3.org/2001/XMLSchema#"

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, parse
+from support.plain_mapping import map_rows
 
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plain.terms import RowRejected, encode_template_value, format_double, parse_number
 from triplewire.clients.historic.plain.times import parse_time
 from triplewire.clients.historic.plan import (

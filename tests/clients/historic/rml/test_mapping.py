@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from support.mapping_files import CSV, JSON, rml
+from support.plain_mapping import map_rows, map_sources
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.plain.evaluation import map_rows, map_sources
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     RowRejectionReason,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from support.plain_mapping import map_rows, map_sources
 
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plain.evaluation import map_rows, map_sources
 
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 XSD = "http://www.w3.org/2001/XMLSchema#"

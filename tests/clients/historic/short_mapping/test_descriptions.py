@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from support.mapping_files import form
+from support.plain_mapping import map_sources
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.plain.evaluation import map_sources
 
 HEAD = """
 base = "https://example.org/"

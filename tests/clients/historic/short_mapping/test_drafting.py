@@ -8,14 +8,12 @@ import tomllib
 
 import pytest
 from support.mapping_files import form
+from support.plain_mapping import draft_mapping_from_csv
 
 from triplewire.clients import cli
 from triplewire.clients.historic.errors import MappingError, SourceError
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import (
-    describe_unchecked_guesses,
-    draft_mapping_from_csv,
-)
+from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.historic.sources.missing import build_missing_value_pattern
 
 LOGGER_FILE = (

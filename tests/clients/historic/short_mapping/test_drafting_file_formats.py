@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 from support.drafts import list_readings, preview_draft
+from support.plain_mapping import draft_mapping_from_csv
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
 

@@ -7,8 +7,7 @@ import tomllib
 
 import pytest
 from support.drafts import list_readings, preview_draft
-
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
+from support.plain_mapping import draft_mapping_from_csv
 
 
 def format_rows(cells, start=0):

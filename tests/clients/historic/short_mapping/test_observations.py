@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from support.mapping_files import form
+from support.plain_mapping import map_rows
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plan import RowRejectionReason
 
 HEAD = """

@@ -6,12 +6,12 @@ import gzip
 import json
 
 import pytest
+from support.plain_mapping import map_rows
 from support.record_lines import lines_in
 from support.tables import literals, mapping_of, read_source_cells, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
-from triplewire.clients.historic.plain.evaluation import map_rows
 from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
 from triplewire.clients.historic.sources.json_files import read_json_lines_table
 from triplewire.clients.historic.sources.sources import open_source_table

@@ -12,6 +12,7 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
+from support.plain_mapping import draft_mapping_from_csv
 from support.spreadsheets import write_spreadsheet
 
 from triplewire.clients.historic.errors import SourceError
@@ -21,7 +22,7 @@ from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
 from triplewire.clients.historic.plan import MappingSource, override_source_paths
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping, draft_mapping_from_csv
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.sources.unpacked import unpack_source
 
 MAPPING = """

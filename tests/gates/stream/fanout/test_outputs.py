@@ -33,7 +33,7 @@ async def fill(port, numbers):
 
 
 def fanouts(port):
-    return list(port.server._consumers.list_consumer_groups())
+    return list(port.server._consumers._groups_by_feed_and_endpoint.values())
 
 
 def max_unread_bytes(port):

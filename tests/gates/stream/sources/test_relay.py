@@ -213,7 +213,7 @@ async def test_relay_inserts_a_lost_events_notice_if_upstream_evicted_events_it_
             await until(lambda: server.consumer_count)
             upstream.accept_events([item("e1"), item("e2")], "us")
             await until(lambda: len(local.history) == 2)
-            for connection in tuple(server._consumers.list_consumer_groups()):
+            for connection in tuple(server._consumers._groups_by_feed_and_endpoint.values()):
                 connection.abort_all_connections()
             upstream.accept_events([item(f"x{number}") for number in range(9)], "us")
             await until(lambda: len(local.history) == 5)
