@@ -38,6 +38,8 @@ def create_client_context(ca_file: str | None) -> ssl.SSLContext:
     """
     context = ssl.create_default_context(cafile=ca_file or None)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    # Python sets this flag since 3.13. It refuses an authority that `openssl req -x509` has made with its defaults.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if not (ca_file or os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR")):
         import certifi
 

@@ -1,8 +1,11 @@
 import ssl
+import subprocess
+from contextlib import suppress
 
 import certifi
 import pytest
 from support.certificates import LocalAuthority
+from support.requirements import program
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.tls import client_context, create_client_context
@@ -45,3 +48,39 @@ def test_authorities_of_the_system_and_of_certifi_count_unless_others_are_named(
     assert set(create_client_context(None).get_ca_certs(binary_form=True)) == {company, *public}
     monkeypatch.setenv("SSL_CERT_FILE", company_ca)
     assert create_client_context(None).get_ca_certs(binary_form=True) == [company]
+
+
+def shake_hands(client_context, server_context, host):
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = client_context.wrap_bio(to_client, to_server, server_hostname=host)
+    server = server_context.wrap_bio(to_server, to_client, server_side=True)
+    for side in client, server:
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    client.do_handshake()
+
+
+def test_authority_with_the_defaults_of_openssl_is_accepted_only_for_its_own_names(tmp_path, monkeypatch):
+    def create_as_python_3_13(create=ssl.create_default_context, **options):
+        context = create(**options)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", create_as_python_3_13)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "names").write_text("subjectAltName=DNS:mqtt.example")
+    new_key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
+    for command in (
+        f"req -x509 {new_key} -subj /CN=Site -keyout ca.key -out ca.pem",
+        f"req -x509 {new_key} -subj /CN=Site -keyout other.key -out other.pem",
+        f"req {new_key} -subj /CN=mqtt -keyout server.key -out server.csr",
+        "x509 -req -in server.csr -CA ca.pem -CAkey ca.key -CAcreateserial -extfile names -out server.pem",
+    ):
+        subprocess.run([program("openssl"), *command.split()], check=True, capture_output=True)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain("server.pem", "server.key")
+
+    shake_hands(create_client_context("ca.pem"), server, "mqtt.example")
+    for ca_file, host in ("other.pem", "mqtt.example"), ("ca.pem", "other.example"):
+        with pytest.raises(ssl.SSLCertVerificationError):
+            shake_hands(create_client_context(ca_file), server, host)
