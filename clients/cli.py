@@ -24,6 +24,7 @@ from triplewire.broker.errors import (
     JournalDamaged,
     ProfileError,
 )
+from triplewire.broker.runtime.ownership import hand_over_new_files
 from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.clients.commands.help import LazyCommand, LazyGroup
 from triplewire.clients.commands.output import discard_output
@@ -187,7 +188,7 @@ def run(arguments: list[str]) -> int:
 def _invoke_command(arguments: list[str]) -> object:
     try:
         # cli.main() would turn every closed pipe into exit code 1.
-        with cli.make_context("triplewire", arguments) as context:
+        with hand_over_new_files(), cli.make_context("triplewire", arguments) as context:
             return cli.invoke(context)
     except ModuleNotFoundError as error:
         if error.name in _POSIX_ONLY_MODULES:

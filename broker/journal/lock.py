@@ -12,6 +12,7 @@ from pathlib import Path
 
 from triplewire.broker.errors import DirectoryInUse, StoreError
 from triplewire.broker.runtime.file_guard import describe_file_loss
+from triplewire.broker.runtime.ownership import watch_directory
 
 # A forked child shares the lock until it has closed its inherited files. If the broker is killed just after a fork,
 # the lock therefore outlives it for a moment.
@@ -32,6 +33,7 @@ class DirectoryLock:
             DirectoryInUse: Another process holds the lock.
             StoreError: The directory is not writable.
         """
+        watch_directory(directory)
         self._directory = directory
         self._path = directory / "lock"
         self._owner_pid = os.getpid()

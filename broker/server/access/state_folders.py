@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from triplewire.broker.config import Config
+from triplewire.broker.runtime.ownership import watch_directory
 from triplewire.broker.runtime.privacy import PRIVATE_UMASK, find_umask_like, is_readable_by_all
 
 
@@ -29,6 +30,15 @@ def create_private_folders(config: Config) -> None:
         for folder, _ in list_state_folders(config):
             with contextlib.suppress(OSError):  # the component that needs the folder reports this
                 folder.mkdir(0o777 & ~mask, parents=True)
+
+
+def watch_state_folders(config: Config) -> None:
+    """Call `watch_directory` for each folder in which the settings place a server's state."""
+    names = [config.store.data, config.store.history_directory, config.security.directory, config.tracker.data]
+    for connectors in config.inputs, config.outputs:
+        names += [connector.directory for connector in connectors.values()]
+    for name in filter(None, names):
+        watch_directory(Path(name))
 
 
 def describe_exposed_folders(config: Config) -> str:

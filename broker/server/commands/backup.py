@@ -198,9 +198,11 @@ def _restore_to_kafka(source: Path, config: Config, *, partial: bool) -> None:
 
 def load_settings(data: Path | None, config_path: Path | None, settings: tuple[str, ...]) -> BackupSettings:
     """Load the settings of the broker that runs on `data`, and warn of the mistakes that do not matter here."""
+    from triplewire.broker.server.access.state_folders import watch_state_folders
     from triplewire.broker.server.backup.settings import BackupSettings
 
     loaded = BackupSettings.load(config_path, settings, data)
+    watch_state_folders(loaded.config)
     for error in dict.fromkeys(loaded.harmless_errors):
         print(f"warning: {error}", file=sys.stderr)
     return loaded

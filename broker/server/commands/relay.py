@@ -149,10 +149,11 @@ def relay(
 def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config
-    from triplewire.broker.server.access.state_folders import choose_umask
+    from triplewire.broker.server.access.state_folders import choose_umask, watch_state_folders
     from triplewire.broker.server.relay import run
 
     settings = config.load(path=overlay.config_path, overrides=overlay.to_config_overrides(access))
+    watch_state_folders(settings)
     ports = {
         "--stream-port": (settings.stream.host, settings.stream.port),
         "--link-port": (settings.relay.host, settings.relay.port),

@@ -144,13 +144,14 @@ def serve(
     }
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.server import app
-    from triplewire.broker.server.access.state_folders import choose_umask
+    from triplewire.broker.server.access.state_folders import choose_umask, watch_state_folders
     from triplewire.broker.server.settings.source import SettingsSource
 
     overrides = build_config_overrides(option_values, settings)
     source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar)
     with locate_invalid_setting(config_path, overrides):
         loaded = source.load()
+    watch_state_folders(loaded)
     take_store = None
     if files:
         from .served_files import ServedFiles
@@ -205,9 +206,11 @@ def tracker(
         "security.enabled": "true" if secure else None,
     }
     from triplewire.broker import config
+    from triplewire.broker.server.access.state_folders import watch_state_folders
     from triplewire.broker.server.tracker import run
 
     loaded = config.load(path=config_path, overrides=build_config_overrides(option_values, settings))
+    watch_state_folders(loaded)
     with explain_ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):
         run(loaded)
 
