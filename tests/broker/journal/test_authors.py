@@ -28,3 +28,7 @@ def test_author_is_read_back_and_leaves_the_receipt_intact(tmp_path, key):
         receipt = decode_receipt_from_record(record.receipt_and_client, 1, 0)
         summary = receipt and (receipt.sender_client_id, receipt.key, receipt.was_graph_created, receipt.quad_counts)
         assert summary == ((str(number), key, False, (1, 0)) if key else None)
+
+
+def test_undo_mark_has_the_spelling_of_released_journals():
+    assert Author("ann", 7).format() == "ann\u00a0undoes\u00a07"
