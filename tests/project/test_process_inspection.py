@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 
 import psutil
 import pytest
+from support import preloaded
 from support.processes import find_children, has_exited
 from support.waiting import wait_until
 
@@ -29,3 +31,10 @@ def test_child_that_exits_after_being_listed_is_left_out(monkeypatch, is_reaped)
         monkeypatch.setattr(psutil.Process, "children", list_children_then_end_cat)
         assert find_children(os.getpid(), "cat -u -") == []
     assert has_exited(cat.pid)
+
+
+def test_without_proc_a_program_starts_as_a_plain_child(monkeypatch):
+    monkeypatch.setattr(preloaded, "has_proc", lambda: False)
+    with preloaded.Popen([sys.executable, "-P", "-m", "base64"], stdin=subprocess.PIPE) as process:
+        assert psutil.Process(process.pid).ppid() == os.getpid()
+    assert process.returncode == 0

@@ -13,6 +13,8 @@ import httpx
 
 from support.requirements import not_permitted
 
+from .requirements import require_proc
+
 
 @contextlib.contextmanager
 def small_disk(folder, megabytes):
@@ -39,6 +41,7 @@ def fill_disk(disk, left=0):
 @contextlib.contextmanager
 def limit_file_descriptors(pid, spare=0):
     """Allow a process to open only `spare` more files for the duration of the block."""
+    require_proc()
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     most = max(int(each.name) for each in Path(f"/proc/{pid}/fd").iterdir()) + 1
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (most + spare, hard))

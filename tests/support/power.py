@@ -10,6 +10,8 @@ import json
 import shutil
 from pathlib import Path
 
+from .requirements import require_proc
+
 HOOK = """
 import json, os, stat, time
 
@@ -31,6 +33,7 @@ class PowerFailureSimulator:
     """Recorder of the fsync calls of a broker that is started with `env`."""
 
     def __init__(self, folder):
+        require_proc()
         hook, self._notes = folder / "hook", folder / "syncs"
         hook.mkdir()
         (hook / "sitecustomize.py").write_text(HOOK)

@@ -6,7 +6,7 @@ and runs its `atexit` handlers, but does not free its modules.
 
 `Popen` and `run` work like those in `subprocess`. They start a process normally if it cannot be forked: commands other
 than `python -P -m MODULE`, environments that configure the interpreter or the linker (`PYTHON...`, `LD_...`), and
-commands started by a thread in another network namespace.
+commands started by a thread in another network namespace. Without /proc, as on macOS, nothing is forked.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ import sys
 import threading
 import time
 from pathlib import Path
+
+from .processes import has_proc
 
 _COMMAND = [sys.executable, "-P", "-m"]
 _PLAIN = {"preexec_fn": None, "pass_fds": (), "start_new_session": False, "process_group": -1, "umask": -1}
@@ -38,7 +40,8 @@ class Popen(subprocess.Popen):
         environment = dict(os.environ if given["env"] is None else given["env"])
         command = [] if isinstance(given["args"], str | bytes | os.PathLike) else [*map(str, given["args"])]
         if (
-            command[:3] != _COMMAND
+            not has_proc()
+            or command[:3] != _COMMAND
             or given["shell"]
             or any(given.get(name, value) != value for name, value in _PLAIN.items())
             or _interpreter_variables(environment) != _interpreter_variables(os.environ)

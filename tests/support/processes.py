@@ -2,9 +2,24 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 from contextlib import suppress
+from pathlib import Path
 
 import psutil
+
+
+def has_proc() -> bool:
+    """Return whether the system has Linux's /proc."""
+    return Path("/proc/thread-self").exists()
+
+
+def find_open_path(descriptor: int) -> Path:
+    """Return the path of a file or folder that this process has opened."""
+    if hasattr(fcntl, "F_GETPATH"):  # macOS
+        return Path(os.fsdecode(fcntl.fcntl(descriptor, fcntl.F_GETPATH, bytes(1024)).rstrip(b"\0")))
+    return Path(f"/proc/self/fd/{descriptor}").readlink()
 
 
 def find_children(pid: int, command_text: str, *, recursive: bool = False) -> list[psutil.Process]:

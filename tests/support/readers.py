@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from io import BytesIO
-from pathlib import Path
 
+import psutil
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 
@@ -129,22 +128,14 @@ DATA = [
 
 def children():
     """List the child processes of this process, including zombies."""
-    found = set()
-    for task in Path("/proc/self/task").iterdir():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread that ended meanwhile
-            found |= {int(pid) for pid in (task / "children").read_text().split()}
-    return found
+    return {child.pid for child in psutil.Process().children()}
 
 
 def watch_for_work(pid):
     """Return a function that says whether the idle process `pid` has begun to compute since this call."""
-
-    def clock_ticks():
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return int(fields[11]) + int(fields[12])
-
-    idle_ticks = clock_ticks()
-    return lambda: clock_ticks() >= idle_ticks + 5
+    process = psutil.Process(pid)
+    idle_s = sum(process.cpu_times()[:2])
+    return lambda: sum(process.cpu_times()[:2]) >= idle_s + 0.05
 
 
 class Answering:

@@ -14,6 +14,8 @@ from typing import NoReturn
 
 import pytest
 
+from .processes import has_proc
+
 DATA_VARIABLE = "TRIPLEWIRE_TEST_DATA"
 # The fallback does not exist, so that modules can look for files while they are collected, and find none.
 _DATA_ROOT = Path(os.environ.get(DATA_VARIABLE) or os.devnull).resolve()
@@ -58,6 +60,13 @@ def program(name: str) -> str:
     """Return the path of a program that the current test needs."""
     __tracebackhide__ = True
     return shutil.which(name) or missing(f"the program {name}")
+
+
+def require_proc() -> None:
+    """Check that the system has /proc, which the current test reads."""
+    __tracebackhide__ = True
+    if not has_proc():
+        missing("Linux's /proc")
 
 
 def require_data(name: str) -> None:

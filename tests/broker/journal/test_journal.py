@@ -6,7 +6,6 @@ import errno
 import itertools
 import os
 import threading
-from pathlib import Path
 
 import pyoxigraph
 import pytest
@@ -14,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.counting import measure_metric_increases
 from support.deltas import examples, fresh_directory, record, replacement, replacements
+from support.processes import find_open_path
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
@@ -293,9 +293,7 @@ def test_full_segment_is_synced_before_the_next_is_created(journal, tmp_path, mo
     """Otherwise a segment other than the last could have a torn tail."""
     order = []
     real_sync, real_open = os.fsync, os.open
-    monkeypatch.setattr(
-        os, "fsync", lambda fd: order.append(str(Path(f"/proc/self/fd/{fd}").readlink())) or real_sync(fd)
-    )
+    monkeypatch.setattr(os, "fsync", lambda fd: order.append(str(find_open_path(fd))) or real_sync(fd))
     monkeypatch.setattr(os, "open", lambda path, *rest: order.append(f"open {path}") or real_open(path, *rest))
     record(journal, [replacement(1)])
     order.clear()

@@ -6,12 +6,12 @@ import os
 import shutil
 import threading
 import time
-from pathlib import Path
 from unittest.mock import Mock, patch
 
 import pyoxigraph
 import pytest
 from support.deltas import ModelDataset, record, replacement, replacements
+from support.processes import find_open_path
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.dataset.delta_writer import write_delta
@@ -94,7 +94,7 @@ def test_journal_is_synced_before_the_snapshot_is_published(journal, tmp_path, m
     real_fsync = os.fsync
 
     def sync(fd):
-        synced.append((str(Path(f"/proc/self/fd/{fd}").readlink()), list_snapshot_sequence_numbers(tmp_path)))
+        synced.append((str(find_open_path(fd)), list_snapshot_sequence_numbers(tmp_path)))
         real_fsync(fd)
 
     monkeypatch.setattr(os, "fsync", sync)

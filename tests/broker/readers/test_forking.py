@@ -17,6 +17,7 @@ import pyoxigraph
 import pytest
 from support.processes import has_exited
 from support.readers import Answering, children, deadline, quad, wanted, watch_for_work
+from support.requirements import require_proc
 from support.waiting import wait_until
 
 from triplewire.broker.errors import DeadlineExceeded, StoreError
@@ -106,6 +107,7 @@ def test_forked_process_never_runs_the_garbage_collector():
 
 
 def test_fork_inherits_no_descriptor_except_its_socket():
+    require_proc()
     ours, other = socket.socketpair()
     with ours, other, Path(__file__).open("rb"):
         os.set_inheritable(ours.fileno(), True)
@@ -121,6 +123,7 @@ def test_fork_inherits_no_descriptor_except_its_socket():
 
 
 def test_second_reader_does_not_inherit_the_socket_of_the_first(make):
+    require_proc()
     world = make()
     busy = [Answering(world), Answering(world)]
     for pid in world.processes():

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
+from support.processes import find_open_path
 
 from triplewire.broker.runtime import files
 
 
 def test_file_content_and_folder_are_fsynced(tmp_path, monkeypatch):
     synced = []
-    monkeypatch.setattr(files.os, "fsync", lambda fd: synced.append(str(Path(f"/proc/self/fd/{fd}").readlink())))
+    monkeypatch.setattr(files.os, "fsync", lambda fd: synced.append(str(find_open_path(fd))))
     files.write_and_fsync(tmp_path / "x", b"content")
     files.fsync_folder(tmp_path)
     assert (tmp_path / "x").read_bytes() == b"content"

@@ -3,11 +3,11 @@
 import json
 import os
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 from pyoxigraph import NamedNode
 from support.deltas import replacement
+from support.processes import find_open_path
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
@@ -116,7 +116,7 @@ def test_backup_of_empty_directory_fails(tmp_path, capsys):
 
 def test_backup_fsyncs_every_file_and_folder(data, tmp_path, monkeypatch):
     synced = set()
-    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(Path(f"/proc/self/fd/{descriptor}").readlink()))
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(find_open_path(descriptor)))
     out = tmp_path / "backup"
 
     assert cli.run(["journal", "backup", str(data), str(out)]) == 0
