@@ -22,10 +22,14 @@ import pytest
 import yaml
 from click.testing import CliRunner
 from packaging.metadata import Metadata
+from paho.mqtt import publish
 from support.checkout import copy_project
+from support.guide import read_blocks
 from support.licences import APART, is_compatible, licence, render_third_party_page, runtime_dependencies
 from support.mounted import mounted_broker
 from support.requirements import program
+from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.broker.server import app
 from triplewire.broker.server.commands.serve import serve
@@ -94,6 +98,7 @@ def test_sdist_has_all_sources_and_no_hidden_or_compiled_files(sdist):
         "THIRD_PARTY.md",
         "CITATION.cff",
         "Makefile",
+        "Dockerfile",
         "tests/conftest.py",
     } <= sdist
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -101,7 +106,7 @@ def test_sdist_has_all_sources_and_no_hidden_or_compiled_files(sdist):
     top = {name.split("/")[0] for name in sdist} - {""}
     assert not top - {*FOLDERS, "triplewire.egg-info", "PKG-INFO", "setup.cfg"} - {path.name for path in ROOT.iterdir()}
     assert not top & {"build", "dist"}
-    assert not [name for name in sdist if name.endswith((".pyc", ".pyo")) or "/." in f"/{name}"]
+    assert [name for name in sdist if name.endswith((".pyc", ".pyo")) or "/." in f"/{name}"] == [".dockerignore"]
 
 
 @packaging
@@ -271,13 +276,45 @@ def test_containerfile_and_containerignore_list_the_same_sources():
     }
     included = {
         line.removeprefix("!")
-        for line in (ROOT / ".containerignore").read_text(encoding="utf-8").splitlines()
+        for line in (ROOT / ".dockerignore").read_text(encoding="utf-8").splitlines()
         if line.startswith("!")
     }
 
     assert copied == included
+    assert (ROOT / "Dockerfile").read_bytes() == (ROOT / "Containerfile").read_bytes()
     assert set(FOLDERS) <= copied
     assert all((ROOT / name).exists() for name in copied)
+
+
+def build_image_command(folder, settings):
+    """Return the image's command, with a file in `folder` in place of the mounted settings."""
+    mounted = "/etc/triplewire/broker.toml"
+    assert last_instruction("RUN").endswith(f"/dev/null {mounted}")
+    (folder / "broker.toml").write_text(settings, encoding="utf-8")
+    command = [*json.loads(last_instruction("ENTRYPOINT")), *json.loads(last_instruction("CMD"))]
+    command[command.index(mounted)] = str(folder / "broker.toml")
+    return command
+
+
+@pytest.mark.timeout(600)
+def test_installation_and_command_of_the_image_take_a_reading_from_mosquitto(tmp_path, mosquitto):
+    source = copy_project(tmp_path)
+    for word, rest in instructions():
+        if word == "RUN" and "/opt/triplewire" in rest:
+            program_name, *arguments = shlex.split(rest.replace("/opt/triplewire", f"{tmp_path}/opt"))
+            subprocess.run(
+                [sys.executable if program_name == "python" else program_name, *arguments], cwd=source, check=True
+            )
+    recipe = next(block.text for block in read_blocks("use/inputs.md") if "mqtt://" in block.text)
+    name, _, *arguments = build_image_command(tmp_path, recipe.replace("localhost:1883", f"127.0.0.1:{mosquitto.port}"))
+    arguments[arguments.index("0.0.0.0")] = "127.0.0.1"
+    publish.single("sensors/park", '{"celsius": 18.5}', 1, retain=True, hostname="127.0.0.1", port=mosquitto.port)
+    environment = {"TRIPLEWIRE_STORE__DATA": str(tmp_path / "volume")}
+    broker = RunningBroker.start(*arguments, env=environment, memory=False, executable=f"{tmp_path}/opt/bin/{name}")
+    try:
+        wait_until(lambda: httpx.get(f"{broker.http}/query", params={"query": "ASK { ?s ?p 18.5 }"}).json()["boolean"])
+    finally:
+        broker.stop()
 
 
 @pytest.fixture
@@ -289,9 +326,9 @@ def image_environment(monkeypatch):
 
 
 @pytest.mark.usefixtures("image_environment")
-def test_image_listens_on_exposed_ports_and_stores_data_in_its_volume(load_serve_config):
+def test_image_listens_on_exposed_ports_and_stores_data_in_its_volume(load_serve_config, tmp_path):
     """The exec form is required so that signals reach the broker."""
-    command = [*json.loads(last_instruction("ENTRYPOINT")), *json.loads(last_instruction("CMD"))]
+    command = build_image_command(tmp_path, "")
     assert command[0] in PROJECT["scripts"]
 
     config = load_serve_config(command[1:])
@@ -400,6 +437,13 @@ def test_license_file_is_the_full_apache_license():
     assert "LICENSE" in PROJECT["license-files"]
     assert re.search(r"Apache License\s+Version 2\.0, January 2004", text)
     assert "END OF TERMS AND CONDITIONS" in text
+
+
+def test_license_expression_covers_the_bundled_code():
+    notices = (ROOT / "gates/web/page/vendor/LICENSES.txt").read_text(encoding="utf-8")
+    bundled = set(re.findall(r"^\S+ [\d.]+ \((\S+)\)$", notices, re.MULTILINE))
+    assert set(PROJECT["license"].split(" AND ")) == {"Apache-2.0", "Unicode-DFS-2016", *bundled}
+    assert (ROOT / "gates/web/client/LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
 
 
 def test_third_party_md_is_up_to_date_with_the_installed_dependencies():

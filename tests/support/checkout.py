@@ -9,6 +9,8 @@ ROOT = Path(__file__).parents[2]
 
 
 def copy_project(folder: Path) -> Path:
-    """Copy the project into `folder`, without hidden files and build products, and return the copy."""
+    """Copy the project into `folder`, without build products and most hidden files, and return the copy."""
     ignored = shutil.ignore_patterns(".*", "build", "dist", "*.egg-info", "__pycache__", "node_modules")
-    return shutil.copytree(ROOT, folder / "triplewire", ignore=ignored)
+    copy = shutil.copytree(ROOT, folder / "triplewire", ignore=ignored)
+    shutil.copy(ROOT / ".dockerignore", copy)
+    return copy
