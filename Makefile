@@ -2,6 +2,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 BIOME := npx --yes @biomejs/biome@2.6.11
+# With LOCK=/dev/null, a new environment gets the newest versions.
+LOCK ?= requirements.lock
 # Test workers. There may be more than cores, because tests often wait for the servers that they start.
 WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
@@ -72,22 +74,26 @@ $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/run.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable .
+	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable .
 	@touch $@
 
 $(VENV)/docs.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable '.[docs]'
+	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable '.[docs]'
 	@touch $@
 
 $(VENV)/dev.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable '.[agents,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
+	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable '.[agents,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
 	@touch $@ $(VENV)/run.ok $(VENV)/docs.ok
 
+# The oldest supported Python chooses the versions. A pin does not apply where its version has no wheel; if the last
+# command fails for a package, add that package to one of the two lists.
 lock:                         ## the newest versions that fit pyproject.toml
-	rm -rf build/lock && $(PYTHON) -m venv build/lock
+	rm -rf build/lock && python3.11 -m venv build/lock
 	build/lock/bin/pip install --quiet --disable-pip-version-check --editable '.[agents,bench,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
 	build/lock/bin/pip freeze --exclude-editable | sort -f | sed -E \
-	  's/^(argon2-cffi-bindings|cryptography)==.*/&; sys_platform != "darwin" or platform_machine != "x86_64"/' > requirements.lock
+	  -e 's/^(contourpy|google-re2|numpy)==.*/&; python_version < "3.15"/' \
+	  -e 's/^(argon2-cffi-bindings|cryptography)==.*/&; sys_platform != "darwin" or platform_machine != "x86_64"/' > requirements.lock
+	build/lock/bin/pytest -q tests/project/test_packaging.py tests/project/test_wheels.py
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info

@@ -20,17 +20,35 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"] # the oldest and the newest supported version
+        python: ["3.11", "3.15"] # the oldest and the newest supported version
     # .ci/run installs Debian's packages as root. The init process reaps the brokers that tests kill.
     container:
       image: python:${{ matrix.python }}-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           path: triplewire
       - uses: ./triplewire/.github/actions/prepare
       - run: triplewire/.ci/run
+
+  # The manual installs without the lock, so a new release of a dependency reaches users at once.
+  newest-dependencies:
+    name: Without the lock
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    container:
+      image: python:3.15-bookworm
+      options: --init
+    env:
+      LOCK: /dev/null
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          path: triplewire
+      - uses: ./triplewire/.github/actions/prepare
+      - run: triplewire/.ci/run test test-middle
 
   test-all:
     name: All tests, part ${{ matrix.part }}
@@ -45,12 +63,12 @@ jobs:
       image: python:3.11-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           path: triplewire
       - uses: ./triplewire/.github/actions/prepare
       - name: Fetch the last release, for the rolling upgrade
-        uses: actions/checkout@v4
+        uses: actions/checkout@v7
         with:
           ref: 5c5b657c5fe4b64093a412749ed5df12502e07fa # 0.7.0
           path: release

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import tomllib
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.tags import mac_platforms
-from support.checkout import ROOT
+from support.checkout import PROJECT, ROOT, SUPPORTED_PYTHONS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
-DEPENDENCIES = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["dependencies"]
+DEPENDENCIES = PROJECT["dependencies"]
 
 
 def describe_linux(machine, prefixes):
@@ -26,7 +25,7 @@ def describe_macos(machine, version):
     return markers, list(mac_platforms((version, 0), machine))
 
 
-GLIBC = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(5, 29))]
+GLIBC = ["manylinux1", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(5, 29))]
 MUSL = ["musllinux_1_1", "musllinux_1_2"]
 PLATFORMS = {
     "glibc-x86": describe_linux("x86_64", GLIBC),
@@ -65,11 +64,21 @@ def select_requirements(texts, markers):
     ],
 )
 def test_locked_dependencies_have_wheels(tmp_path, platform, python):
+    download_wheels(tmp_path, DEPENDENCIES, platform, python)
+
+
+def test_all_extras_have_wheels_for_the_newest_python(tmp_path):
+    """`make test` installs them. PySpark has only a source package, which needs no compiler."""
+    extras = [text for texts in PROJECT["optional-dependencies"].values() for text in texts if "pyspark" not in text]
+    download_wheels(tmp_path, DEPENDENCIES + extras, "glibc-x86", SUPPORTED_PYTHONS[-1])
+
+
+def download_wheels(tmp_path, dependencies, platform, python):
     """The lock keeps pip from escaping to an older release, which a user's pip would not do."""
     markers, tags = PLATFORMS[platform]
     version = python.removesuffix("t")
     markers = markers | {"python_version": version}
-    requirements = select_requirements(DEPENDENCIES, markers)
+    requirements = select_requirements(dependencies, markers)
     pins = select_requirements((ROOT / "requirements.lock").read_text(encoding="utf-8").splitlines(), markers)
     (tmp_path / "lock").write_text("\n".join(pins), encoding="utf-8")
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:", f"--dest={tmp_path}"]

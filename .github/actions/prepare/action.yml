@@ -4,12 +4,12 @@ description: Provides what .ci/run cannot install from Debian 12, which is a rec
 runs:
   using: composite
   steps:
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with:
-        node-version: 20
+        node-version: 22
     # The suites are pinned, because the tests assert how many cases there are and which of them fail.
     - name: Fetch the W3C's SPARQL and RDF tests
-      uses: actions/checkout@v4
+      uses: actions/checkout@v7
       with:
         repository: w3c/rdf-tests
         ref: ad541a5f0479f0798608c4801369d97b8e08b36f
@@ -18,7 +18,7 @@ runs:
           sparql
           rdf/rdf12
     - name: Fetch the W3C's SHACL tests
-      uses: actions/checkout@v4
+      uses: actions/checkout@v7
       with:
         repository: w3c/data-shapes
         ref: ff9edb9c85375498b49391fb65ef3ff6525ebe08
