@@ -79,7 +79,6 @@ nav:
   - install.md
   - Guide:
       - quickstart.md
-      - building.md
       - use/rdf.md
       - use/subscriptions.md
       - use/inputs.md
@@ -88,6 +87,7 @@ nav:
       - use/history.md
       - use/dashboards.md
       - use/programs.md
+      - building.md
       - run/deploy.md
   - Features:
       - use/sepa.md

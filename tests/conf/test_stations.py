@@ -73,7 +73,8 @@ def check_present_sums(url, folder, query):
 
 def check_empty_stations(url, query):
     """GBFS does not require a capacity, and a station that has left the register keeps its last reading."""
-    update = "INSERT DATA { ex:small a ex:Station ; ex:value 0 . ex:closed ex:value 0 }"
+    empty = "ex:reading [ ex:property ex:bikes ; ex:value 0.0 ]"
+    update = f"INSERT DATA {{ ex:small a ex:Station ; {empty} . ex:closed {empty} }}"
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
     stations = {row["station"] for row in get_rows(f"{url}/query", query=query)}
     assert "http://example.org/small" in stations
@@ -81,7 +82,8 @@ def check_empty_stations(url, query):
 
 
 def check_alarm(url):
-    update = "INSERT { ex:drained a ex:Station ; ex:value 0 ; ex:time ?now } WHERE { BIND(NOW() AS ?now) }"
+    update = """INSERT { ex:drained a ex:Station ; ex:reading [ ex:property ex:bikes ; ex:value 0.0 ; ex:time ?now ] }
+        WHERE { BIND(NOW() AS ?now) }"""
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
     wait_until(lambda: get_rows(f"{url}/query", query="SELECT * { ex:drained tw:openAlarm ?alarm }"), timeout_s=60)
 
@@ -122,7 +124,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
         register.write("306,Zoo,0.015,0.05,50\n")
     with run_example(folder, "--verbose") as url:
         wait_until(
-            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:value ?n }'), timeout_s=60
+            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:reading ?r }'), timeout_s=60
         )
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_empty_stations(url, tiles["Empty stations"]["sparql"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import tomllib
 from contextlib import closing
 
 import httpx
@@ -16,6 +17,7 @@ from support.guide import DOCS, QUICK_START, RECIPE_PAGES, read_blocks, read_set
 from support.pages import chromium, open_page
 
 from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.short_form import add_input_histories
 
 SENSOR = "http://example.org/sensor/"
 FURTHER_RECIPE_PAGES = ["use/summaries.md", "use/history-queries.md", "use/outputs.md"]
@@ -29,15 +31,14 @@ def select(url, query):
 
 def test_settings_of_all_recipes_fit_into_one_file():
     config = build_section(Config, read_settings(*RECIPE_PAGES, *FURTHER_RECIPE_PAGES))
-    assert config.history.keys() == {"readings", "meters"}
+    assert add_input_histories(config).history.keys() == {"readings", "meters"}
 
 
-def test_guide_tutorial_and_demo_record_the_same_readings():
-    history = read_settings("use/history.md")["history"]["readings"]
-    demo = (DOCS.parent / "conf/stations/files/broker.toml").read_text(encoding="utf-8")
-    tutorial = (DOCS / "building.md").read_text(encoding="utf-8")
-    for text in (demo, tutorial):
-        assert f'[history.readings]\nquery = "{history["query"]}"\nkey = "{history["key"]}"' in text
+def test_guide_readme_and_demo_record_the_same_readings():
+    demo = tomllib.loads((DOCS.parent / "conf/stations/files/broker.toml").read_text(encoding="utf-8"))
+    (example,) = (tomllib.loads(block.text) for block in read_blocks("../README.md") if "[inputs." in block.text)
+    configs = [add_input_histories(build_section(Config, each)) for each in (read_settings(), demo, example)]
+    assert len({(config.history["readings"].query, config.history["readings"].key) for config in configs}) == 1
 
 
 @pytest.mark.slow
@@ -52,13 +53,13 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
         url = guide.brokers[8000].http
         # The park is in an RDF file, the register, the MQTT input, the observations and the backfill.
         query = """SELECT ?name ?area ?value ?observed ?lowest {
-            sensor:park rdfs:label ?name ; ex:in ?area ; ex:value ?value .
+            sensor:park rdfs:label ?name ; ex:in ?area ; ex:reading [ ex:property ex:temperature ; ex:value ?value ] .
             { SELECT (COUNT(*) AS ?observed) { [] <http://www.w3.org/ns/sosa/madeBySensor> sensor:park } }
-            SERVICE h:readings { [] h:key sensor:park ; h:min ?lowest } }"""
+            SERVICE h:readings { [] h:key_sensor sensor:park ; h:key_property ex:temperature ; h:min ?lowest } }"""
         assert select(url, query) == [["Park", "http://example.org/north", "18.5", "2", "8.5"]]
         # The feed's readings are months old.
-        silent = "SELECT ?sensor { ?sensor tw:openAlarm/tw:rule tw:alarms:silent FILTER(?sensor = sensor:island) }"
-        assert select(url, silent) == [["island"]]
+        silent = "SELECT ?sensor { [] <urn:triplewire:alarms:silent#pendingFor> ?sensor } ORDER BY ?sensor"
+        assert select(url, silent) == [["airport"], ["island"]]
         assert httpx.get(f"{url}/health", timeout=30).json()["problems"] == {}
     with closing(PageRun(tmp_path)) as restarted, chromium() as browser:
         restarted.run(next(block for block in read_blocks(QUICK_START) if block.text.startswith("triplewire serve")))
@@ -68,6 +69,6 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
 def _check_pages(browser, url):
     with open_page(browser, url, "dashboards?stored=town") as page:
         expect(page.locator(".tile[data-state=live]")).to_have_count(5)
-        expect(table_rows(page, "Highest readings").first).to_contain_text("Harbor")
+        expect(table_rows(page, "Highest readings").first).to_contain_text("North Pier")
         expect(tile(page, "Sensors that have had an alarm").locator(".chart-plot")).to_be_visible()
         save_screenshots(page, "town")

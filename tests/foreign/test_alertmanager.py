@@ -9,7 +9,6 @@ from contextlib import ExitStack, contextmanager
 
 import httpx
 import pytest
-from support.following import update
 from support.guide import read_blocks, read_settings
 from support.reloading import ReloadableBroker
 from support.requirements import program
@@ -64,6 +63,10 @@ def list_notifications(pager, sensor):
     return [message["status"] for message in messages if message["commonLabels"]["sensor"] == sensor]
 
 
+def post_temperature(broker, value):
+    httpx.post(f"{broker.http}/inputs/posts", json={"id": "cellar", "temperature": value}).raise_for_status()
+
+
 def test_alarm_stays_open_over_restarts_of_both_programs_until_it_clears(tmp_path):
     with ExitStack() as stack:
         pager = WebhookServer().start()
@@ -78,7 +81,7 @@ def test_alarm_stays_open_over_restarts_of_both_programs_until_it_clears(tmp_pat
         stack.callback(lambda: broker.running.kill())  # noqa: PLW0108 - a restart replaces `running`
 
         with alertmanager.running():
-            update(broker, "INSERT DATA { sensor:cellar ex:value 45 }")
+            post_temperature(broker, 45)
             wait_until(lambda: list_notifications(pager, "cellar"))
             broker.running.kill()
             # A later alert without an end expires, which shows that `resolve_timeout` has passed.
@@ -91,6 +94,6 @@ def test_alarm_stays_open_over_restarts_of_both_programs_until_it_clears(tmp_pat
         with alertmanager.running():
             wait_until(lambda: alertmanager.list_sensors() == ["cellar"])
             assert "resolved" not in list_notifications(pager, "cellar")
-            update(broker, "DELETE DATA { sensor:cellar ex:value 45 } ; INSERT DATA { sensor:cellar ex:value 20 }")
+            post_temperature(broker, 20)
             wait_until(lambda: "resolved" in list_notifications(pager, "cellar"))
             assert alertmanager.list_sensors() == []

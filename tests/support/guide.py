@@ -15,11 +15,6 @@ RECIPE_PAGES = [
     f"use/{name}.md"
     for name in ("rdf", "subscriptions", "inputs", "import", "alarms", "history", "dashboards", "programs")
 ]
-# A page that links to one of these sections expects that its reader has followed it.
-_HEADINGS_BY_LINK = {
-    "quickstart.md#start-a-broker": (QUICK_START, "## Start a broker"),
-    "history.md#record-readings": ("use/history.md", "## Record readings"),
-}
 
 
 def read_blocks(page: str) -> list[FencedBlock]:
@@ -27,15 +22,11 @@ def read_blocks(page: str) -> list[FencedBlock]:
 
 
 def read_required_blocks(page: str) -> list[FencedBlock]:
-    """Return the code blocks of other pages that must have run before those of a page."""
-    text = (DOCS / page).read_text(encoding="utf-8")
-    blocks = []
-    for link, (required_page, heading) in _HEADINGS_BY_LINK.items():
-        if link not in text:
-            break
-        section = (DOCS / required_page).read_text(encoding="utf-8").partition(heading)[2].partition("\n## ")[0]
-        blocks += parse_fenced_blocks(section)
-    return blocks
+    """Return the code blocks that start the broker of the quick start, if a page links to them."""
+    if f"{QUICK_START}#start-a-broker" not in (DOCS / page).read_text(encoding="utf-8"):
+        return []
+    quick_start = (DOCS / QUICK_START).read_text(encoding="utf-8")
+    return parse_fenced_blocks(quick_start.partition("## Start a broker")[2].partition("\n## ")[0])
 
 
 def read_settings(*pages: str) -> dict:

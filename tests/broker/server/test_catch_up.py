@@ -37,17 +37,17 @@ def pager():
 
 
 def list_pages(pager):
-    return [json.loads(request.body)["text"] for request in pager.came]
+    return [json.loads(request.body)["text"].strip() for request in pager.came]
 
 
 def build_settings(url, pager, silence="PT5M"):
     sections = read_settings("use/inputs.md", "use/alarms.md")
     sections["outputs"]["pager"]["url"] = pager.url
     sections["alarms"]["too_high"]["for"] = "3m"
-    sections["alarms"]["silent"]["when"] = sections["alarms"]["silent"]["when"].replace("PT5M", silence)
+    sections["alarms"]["silent"]["when"] = sections["alarms"]["silent"]["when"].replace("PT3H", silence)
+    del sections["alarms"]["silent"]["for"]
     sensors = sections["inputs"]["sensors"]
-    sensors |= {"url": url, "bindings": {"sensor": "id", "value": "celsius", "time": "time"}}
-    sensors["types"]["time"] = "xsd:dateTime"
+    sensors |= {"url": url, "sensor": "id", "time": "time"}
     sections["inputs"] = {"sensors": sensors}
     return sections
 
@@ -114,7 +114,7 @@ async def stopped_site(request, serve, feed, pager):
     sections = build_settings(feed.url, pager)
     if request.param == "output":  # the output itself compares the times
         condition = sections.pop("alarms")["silent"]["when"]
-        query = f"SELECT ?sensor (ex:silent AS ?rule) {{ ?sensor ex:time ?time FILTER({condition}) }}"
+        query = f"SELECT ?sensor ?name (ex:silent AS ?rule) {{ ?sensor ex:reading [] FILTER({condition}) }}"
         sections["outputs"]["pager"]["query"] = query
     sections["inputs"]["sensors"] |= {"each": "$body"}
     feed.document = json.dumps(build_readings(STOP_S, ["working", "dying"])).encode()

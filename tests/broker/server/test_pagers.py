@@ -12,6 +12,8 @@ from support.webhooks import WebhookServer
 
 pytestmark = pytest.mark.slow
 
+TOO_WARM = "ex:reading [ ex:property ex:temperature ; ex:value 45 ]"
+
 
 @pytest.fixture
 def pager():
@@ -35,9 +37,9 @@ def list_pages(pager):
 def test_rejected_page_is_a_problem_until_a_reload_delivers_it(reloadable, settings, pager):
     pager.check = lambda body: 400 if b"cellar" in body else None
     broker = reloadable(**settings)
-    update(broker, "INSERT DATA { sensor:cellar ex:value 45 }")
+    update(broker, f"INSERT DATA {{ sensor:cellar {TOO_WARM} }}")
     wait_until(lambda: pager.attempts)
-    update(broker, "INSERT DATA { sensor:roof ex:value 45 }")
+    update(broker, f"INSERT DATA {{ sensor:roof {TOO_WARM} }}")
     wait_until(lambda: broker.health()["outputs"]["sent"])
     assert "outputs" in broker.health()["problems"]
     pager.check = lambda _: None
@@ -50,7 +52,7 @@ def test_rejected_page_survives_a_kill_and_uses_the_corrected_template(reloadabl
     pager.check = lambda body: None if b"text" in body else 400
     faulty = {"outputs": {"pager": settings["outputs"]["pager"] | {"body": "{}"}}}
     broker = reloadable("--data", tmp_path / "data", **settings | faulty)
-    update(broker, "INSERT DATA { sensor:cellar ex:value 45 }")
+    update(broker, f"INSERT DATA {{ sensor:cellar {TOO_WARM} }}")
     wait_until(lambda: broker.health()["outputs"]["set_aside"])
     broker.running.kill()
     broker.write(**settings)
@@ -60,10 +62,10 @@ def test_rejected_page_survives_a_kill_and_uses_the_corrected_template(reloadabl
 
 def test_mute_prevents_a_new_alarm_and_clears_no_open_one(reloadable, settings, pager):
     broker = reloadable(**settings)
-    update(broker, "INSERT DATA { sensor:open ex:value 45 }")
+    update(broker, f"INSERT DATA {{ sensor:open {TOO_WARM} }}")
     wait_until(lambda: pager.came)
     mute = 'ex:mutedUntil "2200-01-01T00:00:00Z"^^xsd:dateTime'
-    update(broker, f"INSERT DATA {{ sensor:open {mute} . sensor:muted {mute} ; ex:value 45 }}")
-    update(broker, "INSERT DATA { sensor:marker ex:value 45 }")
+    update(broker, f"INSERT DATA {{ sensor:open {mute} . sensor:muted {mute} ; {TOO_WARM} }}")
+    update(broker, f"INSERT DATA {{ sensor:marker {TOO_WARM} }}")
     wait_until(lambda: len(pager.came) > 1)
     assert list_pages(pager) == ["too_warm: open", "too_warm: marker"]

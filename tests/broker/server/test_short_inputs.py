@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-import tomllib
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
-from support.book_blocks import parse_fenced_blocks
 from support.feeds import FeedServer
+from support.guide import read_settings
 from support.numbered_readings import list_set_aside, run_connectors_command
 from support.value_histories import HTTP, parse_rows, read_values, update
 from support.waiting import wait_until
@@ -19,7 +17,6 @@ pytestmark = pytest.mark.slow
 INPUT = {"receive": True, "each": "$body", "sensor": "id", "time": "at", "values": {"t": "t", "h": "h"}}
 RECORDED = INPUT | {"history": "readings"}
 START = datetime(2026, 5, 4, tzinfo=UTC)
-MANUAL_PAGE = Path(__file__).parents[3] / "docs/use/device-messages.md"
 
 
 @pytest.fixture
@@ -80,14 +77,13 @@ def test_rule_never_sees_half_a_message(reloadable):
 
 
 def test_rule_of_the_manual_reports_devices_that_are_silent_or_were_never_heard(reloadable):
-    blocks = parse_fenced_blocks(MANUAL_PAGE.read_text(encoding="utf-8"))
-    (text,) = [block.text for block in blocks if "[alarms.silent]" in block.text]
-    rule = tomllib.loads(text)["alarms"]["silent"] | {"for": "1s"}
-    broker = reloadable(inputs={"a": INPUT}, alarms={"silent": rule})
+    guide = read_settings("use/alarms.md")
+    rule = guide["alarms"]["silent"] | {"for": "1s"}
+    broker = reloadable(sparql=guide["sparql"], inputs={"a": INPUT}, alarms={"silent": rule})
     now = (datetime.now(UTC) - START) / timedelta(minutes=1)
     post(broker, build_report(0, "silent", t=1), build_report(0, "working", t=1), build_report(now, "working", h=1))
-    for name in ("working", "silent", "unheard"):
-        update(broker, f"INSERT DATA {{ <http://example.org/sensor/{name}> a :Device }}")
+    for name in ("working", "unheard"):
+        update(broker, f"INSERT DATA {{ <http://example.org/sensor/{name}> tw:inRegister ex:devices }}")
 
     def list_reported():
         return sorted(sensor for (sensor,) in select(broker, "SELECT ?s { ?s <urn:triplewire:openAlarm> [] }"))

@@ -14,7 +14,7 @@ from support.guide import read_settings
 from support.reloading import ReloadableBroker, write_settings
 from support.sharing import SharedDatasetCluster
 from support.subscriber import Subscriber, values
-from support.value_histories import EX, backfill, read_health, set_value, update
+from support.value_histories import EX, post_points, read_health, set_value, update
 from support.waiting import until, wait_until
 
 from triplewire.broker.config import Config, build_section, load
@@ -289,12 +289,12 @@ def test_next_writer_continues_its_summaries_and_drops_the_others(kafka, start, 
 
 
 def test_examples_of_the_manual_raise_and_clear_their_alarms(start):
-    def send(key, values_by_age_in_minutes):
-        now = datetime.now(UTC)
-        readings = values_by_age_in_minutes.items()
-        backfill(
-            broker, "readings", [(key, (now - timedelta(minutes=age)).isoformat(), value) for age, value in readings]
-        )
+    def send(key, quantity, values_by_age_in_minutes):
+        table = "?key_sensor\t?key_property\t?time\t?value\n"
+        for age, value in values_by_age_in_minutes.items():
+            at = datetime.now(UTC) - timedelta(minutes=age)
+            table += f"<{EX}{key}>\t<{EX}{quantity}>\t{at.isoformat()}\t{value}\n"
+        post_points(broker, "readings", table).raise_for_status()
 
     def list_open_alarms():
         return [row.removeprefix(EX) for row in rows(broker, "SELECT ?key { ?key <urn:triplewire:openAlarm> [] }")]
@@ -303,12 +303,11 @@ def test_examples_of_the_manual_raise_and_clear_their_alarms(start):
     for summary in sections["summaries"].values():
         summary["every_s"] = 0.1
     broker = start(sections)
-    update(broker, "INSERT DATA { ex:thrifty a ex:Meter . ex:wasteful a ex:Meter }")
-    send("spike", {20: 99, 5: 20, 1: 35})
-    send("thrifty", {47 * 60: 100, 25 * 60: 130, 60: 140})
-    send("warm", {5: 35, 1: 29})
-    send("wasteful", {47 * 60: 100, 25 * 60: 110, 60: 140})
+    send("spike", "temperature", {20: 99, 5: 20, 1: 35})
+    send("thrifty", "energy", {47 * 60: 100, 25 * 60: 130, 60: 140})
+    send("warm", "temperature", {5: 35, 1: 29})
+    send("wasteful", "energy", {47 * 60: 100, 25 * 60: 110, 60: 140})
     wait_until(lambda: list_open_alarms() == ["warm", "wasteful"], message=list_open_alarms)
-    send("warm", {0: 20})
+    send("warm", "temperature", {0: 20})
     wait_until(lambda: list_open_alarms() == ["wasteful"])
     assert broker.health()["status"] == "ok"
