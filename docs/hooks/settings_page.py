@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 import typing
 from dataclasses import dataclass, fields, is_dataclass
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from markup import escape_markdown, render_table
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 _SECTION_LINE = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
 _SETTING_LINE = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
+_GROUP_PREFIX = "## "  # starts a heading within a section
 _ALIAS_COMMENT_PREFIX = "older name of "  # such lines appear only in the table of older names
 _TYPE_NAMES = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
@@ -76,6 +78,7 @@ class DocumentedSetting:
     key: str
     default: str
     comment: str
+    group: str
 
 
 def settings_page(root: Path) -> str:
@@ -88,9 +91,12 @@ def settings_page(root: Path) -> str:
     links = [f"[`{title}`](#{title.replace('.', '')})" for title, _, _ in sections]
     blocks = [_INTRODUCTION, f"Sections: {', '.join(links)}."]
     for title, comment, settings in sections:
-        table = render_table(("setting", "default", "type", "meaning"), map(_render_cells, settings))
         mark = " *Reloads.*" if {title, title.partition(".")[0]}.intersection(RELOADABLE_SECTIONS) else ""
-        blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.{mark}", table]
+        blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.{mark}"]
+        for group, members in groupby(settings, lambda setting: setting.group):
+            if group:
+                blocks.append(f"### {group}")
+            blocks.append(render_table(("setting", "default", "type", "meaning"), map(_render_cells, members)))
     blocks += [_OLDER_NAMES, _render_older_names(), _OTHER_TERMS]
     return "\n\n".join(blocks) + "\n"
 
@@ -105,16 +111,20 @@ def _render_older_names() -> str:
 
 def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]:
     sections: list[tuple[str, str, list[DocumentedSetting]]] = []
+    group = ""
     for number, line in enumerate(text.splitlines(), 1):
+        if line.startswith(_GROUP_PREFIX):
+            group = line.removeprefix(_GROUP_PREFIX)
         if not line.strip() or line.startswith("#"):
             continue
         if match := _SECTION_LINE.match(line):
             sections.append((match.group(1), match.group(2) or "", []))
+            group = ""
         elif match := _SETTING_LINE.match(line):
             key, default, comment = match.groups()
             if (comment or "").startswith(_ALIAS_COMMENT_PREFIX):
                 continue
-            sections[-1][2].append(DocumentedSetting(sections[-1][0], key, default, comment or ""))
+            sections[-1][2].append(DocumentedSetting(sections[-1][0], key, default, comment or "", group))
         else:
             raise ValueError(f"conf/broker.toml, line {number}: {line}")
     return sections
