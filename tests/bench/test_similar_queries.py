@@ -66,11 +66,11 @@ class Alarm:
 class Workload:
     """Queries, and three phases of pairs of sensor and reading: the initial data, the warm-up and the measurement."""
 
-    def __init__(self, *, rename_variable):
+    def __init__(self, *, rename_variable, query_count=200):
         constants = [(floor, threshold) for threshold in THRESHOLDS for floor in range(FLOOR_COUNT)]
         self.alarms = [
             Alarm(floor, threshold, f"s{number}" if rename_variable else "s")
-            for number, (floor, threshold) in enumerate(constants)
+            for number, (floor, threshold) in enumerate(constants[:query_count])
         ]
         generator = random.Random(1)
         readings = generator.choices(READINGS, k=SENSOR_COUNT)
@@ -190,7 +190,7 @@ def measure_engines(drasi_interpreter, workload):
         measurements = {f"Triplewire, {broker.name}": measure_triplewire(broker, workload) for broker in brokers}
     measurements["Drasi"] = measure_drasi(drasi_interpreter, workload)
     expected_rows = workload.compute_expected_rows()
-    assert all(expected_rows)
+    assert expected_rows[-1]
     for engine, measurement in measurements.items():
         assert measurement.rows_by_phase == expected_rows, engine
     return {engine: measurement.update_ms for engine, measurement in measurements.items()}
@@ -212,4 +212,9 @@ def test_reports_cpu_time_of_an_update_with_200_similar_queries_compared_with_dr
             *(engine, constants_ms[engine], names_ms[engine], names_ms[engine] / constants_ms[engine]),
             *(constants_ms["Drasi"] / constants_ms[engine], names_ms["Drasi"] / names_ms[engine]),
         )
+    table.print()
+
+    table = BenchmarkTable("CPU time of an update in ms, with a single query", "engine", "time")
+    for engine, update_ms in measure_engines(interpreter, Workload(rename_variable=False, query_count=1)).items():
+        table.add(engine, update_ms)
     table.print()

@@ -18,54 +18,12 @@ from pathlib import Path
 import pytest
 from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
 from support.benchmarks import BenchmarkTable
+from support.guide import read_blocks, read_settings
+from support.reloading import write_settings
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 SENSORS = 2000
-SETTINGS = '''
-[sparql.prefixes]
-ex = "http://example.org/"
-tw = "urn:triplewire:"
-
-[inputs.sensors]
-each = "$body"
-update = """
-DELETE { ?sensor ex:value ?old ; ex:time ?then } INSERT { ?sensor ex:value ?value ; ex:time ?time }
-WHERE { OPTIONAL { ?sensor ex:value ?old } OPTIONAL { ?sensor ex:time ?then } }"""
-types = {sensor = "ex:s{}", value = "xsd:decimal", time = "xsd:dateTime"}
-newest_by = "time"
-
-[history.readings]
-query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time }"
-key = "sensor"
-value = "value"
-time = "time"
-
-[alarms.too_high]
-query = "SELECT * { ?sensor ex:value ?value ; ex:time ?time ; ex:limit ?limit }"
-key = "sensor"
-when = "?value > ?limit"
-until = "?value <= ?limit - 2"
-for = "3s"
-time = "time"
-value = "value"
-
-[alarms.silent]
-query = "SELECT * { ?sensor ex:time ?time }"
-key = "sensor"
-when = '?time < NOW() - "PT1H"^^xsd:duration'
-
-[outputs.pager]
-query = "SELECT * { ?sensor tw:openAlarm ?alarm . ?alarm tw:rule ?rule }"
-body = '{"text": "${rule|localname}: ${sensor|localname}"}'
-'''
-RECENT = "ex:time ?time FILTER(?time > NOW() - 'P1D'^^xsd:duration)"
-TILES = [
-    "SELECT (COUNT(*) AS ?alarms) { ?sensor tw:openAlarm ?alarm }",
-    f"SELECT (COUNT(*) AS ?sensors) {{ ?sensor {RECENT} }}",
-    f"SELECT * {{ ?sensor ex:place ?place ; ex:value ?value ; {RECENT} }}",
-    f"SELECT ?sensor ?value {{ ?sensor ex:value ?value ; {RECENT} }} ORDER BY DESC(?value) LIMIT 5",
-]
 HOT_SENSORS = range(7, SENSORS, 500)
 # The number of messages, the readings in each, and the seconds between messages.
 PHASES = {
@@ -76,13 +34,25 @@ PHASES = {
 }
 
 
+def read_site_settings():
+    settings = read_settings("use/inputs.md", "use/alarms.md")
+    input_ = settings["inputs"]["sensors"] | {"each": "$body", "sensor": "sensor", "time": "time"}
+    input_["values"]["temperature"]["path"] = "value"
+    return settings | {"inputs": {"sensors": input_}}
+
+
+def read_tile_queries():
+    (text,) = (block.text for block in read_blocks("use/dashboards.md") if block.title == "town.json")
+    return [tile["sparql"] for tile in json.loads(text)["tiles"] if "sparql" in tile]
+
+
 def start_site(stack, name, executable, arguments):
     broker = stack.enter_context(closing(MeasuredBroker(name, executable, arguments)))
-    limits = "".join(f"ex:s{number} ex:limit 30 . " for number in range(SENSORS))
-    places = "".join(f"ex:s{number} ex:place 'POINT(10 59.{number})' . " for number in range(0, SENSORS, 4))
+    limits = "".join(f"sensor:{number} tw:inRegister ex:all ; ex:limit 30 . " for number in range(SENSORS))
+    places = "".join(f"sensor:{number} gsp:asWKT 'POINT(10 59.{number})' . " for number in range(0, SENSORS, 4))
     broker.update(f"INSERT DATA {{ {limits} {places} }}")
     dashboard = stack.enter_context(closing(broker.connect_subscriber()))
-    for query in TILES:
+    for query in read_tile_queries():
         dashboard.subscribe(query)
     return broker
 
@@ -103,7 +73,7 @@ def send_messages(publisher, rng, count, size, interval_s):
 
 @pytest.mark.timeout(900)
 def test_reports_cpu_time_of_a_reading(tmp_path, mosquitto):
-    (tmp_path / "broker.toml").write_text(SETTINGS)
+    write_settings(tmp_path / "broker.toml", read_site_settings())
     with ExitStack() as stack:
         pager = WebhookServer().start()
         stack.callback(pager.stop)

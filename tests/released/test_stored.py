@@ -24,7 +24,16 @@ from . import relocation
 from .client import Client
 from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
-from .writers import FIRST_READING, KEYED_UPDATE, OPEN_ALARMS, SEPA_ARGUMENTS, UUID_KEY, post_reading
+from .writers import (
+    FIRST_READING,
+    KEYED_UPDATE,
+    OPEN_ALARMS,
+    SEPA_ARGUMENTS,
+    UPLOAD_SIZE,
+    UUID_KEY,
+    post_reading,
+    post_upload,
+)
 
 NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
 
@@ -308,3 +317,24 @@ def test_alarms_and_summaries_remain_and_follow_new_readings(stored):
         post_reading(client, "Küche", 20, "2025-05-04T15:00:00Z")
         wait_until(lambda: not client.select(OPEN_ALARMS))
         stored.check("points", client.read_csv_points("readings"))
+
+
+@with_stored("interrupted")
+def test_pending_alarm_and_daily_totals_remain_and_an_upload_continues(stored):
+    tank = "http://example.org/sensor/tank"
+    with serve("--config", "broker.toml", "--set", "alarms.too_warm.for=1d") as broker:
+        client = Client(broker.http)
+        stored.check("monthly aggregates", client.read_csv_points("readings", every="P1M"))
+
+        # The steps before the kill must not run again, so their deleted points do not return.
+        applied_points = client.read_csv_points("readings", key=tank)[1:]
+        client.request("DELETE", "/history/readings", params={"key": tank})
+        post_upload(client)
+        points = applied_points + client.read_csv_points("readings", key=tank)[1:]
+        assert 0 < len(applied_points) < len(points) == UPLOAD_SIZE
+        stored.check("points of the upload", points)
+
+        client.post("/inputs/devices", json=[{"id": "Küche", "time": "2026-01-01T00:00:00Z", "t": 40}])
+        wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
+        rows = client.select("SELECT * { [] tw:since ?since ; ?p ?o FILTER(?p IN (tw:about, tw:value, tw:unit)) }")
+        stored.check("alarms", sorted(f"{row['since']['value']} {row['o']['value']}" for row in rows))

@@ -10,10 +10,14 @@ import itertools
 import json
 import os
 import random
+import shutil
+import sqlite3
 import subprocess
 import sys
 import tomllib
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime, timedelta
 from importlib.resources import files
 from pathlib import Path
 
@@ -32,6 +36,7 @@ KEYED_UPDATE = "INSERT DATA { [] <urn:keyed> 'once' }"
 UUID_KEY = "3f2b8c1e-5d47-4a90-b6e3-7c1d9a0f2e58"
 OPEN_ALARMS = "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }"
 FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
+UPLOAD_SIZE = 400
 SEPA_ARGUMENTS = ["--engine-jpar=engine.jpar", "--endpoint-jpar=endpoint.jpar", "--data=data", "--stream-port=0"]
 
 # Replaces the temporary folder in files that have absolute paths.
@@ -271,6 +276,35 @@ def post_reading(client, sensor, value, time):
     client.post("/inputs/posts", json={"id": sensor, "value": value, "time": time})
 
 
+def write_interrupted():
+    """Write readings in the short form, daily totals, a pending alarm, and an upload that a kill has cut short."""
+
+    def count_totals():
+        with closing(sqlite3.connect("file:data/history/readings.sqlite?mode=ro", uri=True)) as database:
+            return database.execute("SELECT count(*) FROM day_totals").fetchone()[0]
+
+    with ThreadPoolExecutor() as pool, _serve_and_kill("--config", "broker.toml") as client:
+        rows = [f"Küche,{_format_hour(hour)},{hour % 37 / 2}\n" for hour in range(24 * 40)]
+        Path("past.csv").write_text("".join(["sensor,time,temperature\n", *rows]), encoding="utf-8")
+        run("import", "draft", "past.csv", "--sensor-column", "sensor", "--out", "past.toml")
+        run("import", "past.csv", "--mapping", "past.toml", "--history", "readings", "--no-spark", "--url", client.url)
+        shutil.rmtree(".local")  # the log of imports has absolute paths
+        wait_until(lambda: count_totals() >= 39, 120)
+        client.post("/inputs/devices", json=[{"id": "Küche", "time": _format_hour(2000), "t": 35.5, "door": "open"}])
+        upload = pool.submit(post_upload, client)
+        wait_until(lambda: client.select("SELECT * { ?alarm tw:clearedAt ?time }"))
+    assert upload.exception(), "the kill came too late"
+
+
+def post_upload(client):
+    readings = [{"id": "tank", "time": _format_hour(hour), "level": hour % 50} for hour in range(UPLOAD_SIZE)]
+    client.post("/inputs/devices", json=readings, headers={"Idempotency-Key": "upload"})
+
+
+def _format_hour(hour):
+    return (datetime(2025, 1, 1, tzinfo=UTC) + timedelta(hours=hour)).isoformat()
+
+
 def write_archive():
     """Write a journal and its Parquet archive."""
     with serve("--data", "data") as broker:
@@ -293,6 +327,7 @@ WRITERS = {
     "accounted": write_accounted,
     "authored": write_authored,
     "alarmed": write_alarmed,
+    "interrupted": write_interrupted,
     "archive": write_archive,
 }
 
