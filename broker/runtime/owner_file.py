@@ -60,7 +60,7 @@ class OwnerFile:
     @contextmanager
     def publish(self, directory: Path) -> Iterator[None]:
         """Keep the file in `directory` while the block runs."""
-        from .runtime.files import set_aside, write_atomically  # needs fcntl, which clients on Windows lack
+        from .files import set_aside, write_atomically  # needs fcntl, which clients on Windows lack
 
         path = directory / OWNER_FILE_NAME
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -35,7 +35,10 @@ def list_owners(folder):
     [
         ["load site.nt --data data", "export --data data all.nq", "backup copy --data data", "verify data"],
         ["load site.nt --data other", "restore other --data data"],
-        ["import draft readings.csv -o mapping.toml", "import readings.csv --mapping mapping.toml --data data"],
+        [
+            "import draft readings.csv --out mapping.toml",
+            "import readings.csv --mapping mapping.toml --data data --no-spark",
+        ],
     ],
 )
 def test_commands(data, commands):
