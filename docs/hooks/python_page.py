@@ -265,5 +265,5 @@ def _render_text(text: str) -> Iterator[str]:
     for index, part in enumerate(_INDENTED_EXAMPLE.split(text)):
         if index % 2:
             yield f"```python\n{textwrap.dedent(part).strip()}\n```"
-        elif part:
+        elif part.strip() not in {"", "::"}:
             yield re.sub(r"::$", ":", part.strip())
