@@ -7,10 +7,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
-from os.path import commonprefix
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
+
+from triplewire.clients.common_prefix import find_common_prefix
 
 from .errors import HistoryError
 
@@ -67,5 +68,5 @@ class FileOrigins:
 
     @cached_property
     def _common_folder(self) -> str:
-        prefix = commonprefix([self.source_path.lstrip("{") + "/", *self.originals.values()])  # noqa: RUF071 - also URIs
+        prefix = find_common_prefix([self.source_path.lstrip("{") + "/", *self.originals.values()])
         return prefix[: prefix.rfind("/") + 1]

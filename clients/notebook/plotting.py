@@ -6,7 +6,6 @@ This module does not use matplotlib's global state, so any thread can draw.
 from __future__ import annotations
 
 import io
-import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -19,6 +18,8 @@ from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
 from matplotlib.figure import Figure
+
+from triplewire.clients.common_prefix import find_common_prefix
 
 from .live import Live
 
@@ -175,7 +176,7 @@ def draw_message_instead_of_plot(figure: Figure, text: str) -> None:
 
 def strip_common_namespace(names: Sequence[str]) -> list[str]:
     """Remove the common prefix of IRIs, up to a `/`, `#` or `:`. Other names are returned unchanged."""
-    namespace = re.match(r".*[/#:]", os.path.commonprefix(names))  # noqa: RUF071 - compares characters on purpose
+    namespace = re.match(r".*[/#:]", find_common_prefix(names))
     if namespace is None or not all(_IRI_PATTERN.match(name) and len(name) > namespace.end() for name in names):
         return list(names)
     return [name[namespace.end() :] for name in names]

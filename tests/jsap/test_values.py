@@ -88,6 +88,6 @@ def test_iri_and_text_equal_strings_and_survive_copying():
 def test_numpy_times_convert_exactly_or_are_rejected():
     assert convert_rdflib_or_numpy_value(np.datetime64("2026-12-24")) == date(2026, 12, 24)
     assert convert_rdflib_or_numpy_value(np.timedelta64(5, "m")) == timedelta(minutes=5)
-    for value in (np.datetime64("NaT"), np.timedelta64(1, "ps")):
+    for value in (np.datetime64("NaT", "s"), np.timedelta64(1, "ps")):
         with pytest.raises(ValueError, match=r"NaT|nanosecond"):
             convert_rdflib_or_numpy_value(value)

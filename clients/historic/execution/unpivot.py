@@ -16,9 +16,9 @@ import re
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, replace
-from os.path import commonprefix
 from typing import Final, cast
 
+from triplewire.clients.common_prefix import find_common_prefix
 from triplewire.clients.historic.lexical import IRI_PATTERN
 from triplewire.clients.historic.plan import (
     ConstantTerm,
@@ -135,6 +135,6 @@ def _merge_terms(terms: Sequence[TermMap], value: UnpivotedField) -> TermMap:
             continue
         texts = cast("tuple[str, ...]", variants)
         # A constant start usually proves that the IRI is valid, which saves a check in each row.
-        prefix = commonprefix(texts)  # noqa: RUF071 - these are not paths
+        prefix = find_common_prefix(texts)
         parts += [prefix, UnpivotedText("text", texts=tuple(text.removeprefix(prefix) for text in texts))]
     return replace(terms[0], expression=StringTemplate(tuple(parts)))

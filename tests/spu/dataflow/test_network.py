@@ -169,14 +169,14 @@ def test_top_groups_are_served_although_all_groups_exceed_the_row_limit():
 def test_nothing_keeps_the_oxigraph_store_alive_between_requests(text):
     """A store that is still referenced is not freed after a compaction, and cannot be reopened after a disk failure."""
     with closing(LimitedCore()) as core:
-        store = core.store.dataset.store
+        objects = [core.store.dataset.store, object()]  # since Python 3.14, local variables count unevenly
         for room in (":kitchen", ":hall"):
             core.start(text.replace("ROOM", room))
         core.update("INSERT DATA { :a :in :kitchen ; :v 1 . :b :in :hall ; :v 2 }")
         core.update("DELETE DATA { :a :v 1 }")
 
-    unreferenced = object()
-    assert sys.getrefcount(store) == sys.getrefcount(unreferenced)
+    store_count, unreferenced_count = map(sys.getrefcount, objects)
+    assert store_count == unreferenced_count
 
 
 def start_with_cached_observation():

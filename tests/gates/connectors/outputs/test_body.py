@@ -198,13 +198,14 @@ async def test_localtime_uses_the_system_zone_by_default(connector, engine, rece
 async def test_chat_example_of_the_manual_gives_no_false_all_clear(connector, engine, receiver):
     page = (Path(__file__).parents[4] / "docs/use/outputs.md").read_text(encoding="utf-8")
     settings = tomllib.loads(re.search(r"\[outputs\.chat\][^`]*", page)[0])["outputs"]["chat"]
-    settings |= {"url": receiver.url, "query": settings["query"].replace("ex:value", "<urn:t>")}
+    settings |= {"url": receiver.url, "query": f"PREFIX ex: <urn:> {settings['query']}"}
+    reading = "<urn:reading> [ <urn:property> <urn:temperature> ; <urn:value> {} ]".format
     async with connector("outputs", **settings) as health:
-        await engine.scheduler.submit(Update("INSERT DATA { <urn:oven> <urn:t> 32, 33 }"))
+        await engine.scheduler.submit(Update(f"INSERT DATA {{ <urn:oven> {reading(32)} ; {reading(33)} }}"))
         await until(lambda: health()["sent"])
-        await engine.scheduler.submit(Update("DELETE DATA { <urn:oven> <urn:t> 32 }"))
-        await engine.scheduler.submit(Update("INSERT DATA { <urn:stove> <urn:t> 40 }"))
-        await engine.scheduler.submit(Update("DELETE DATA { <urn:oven> <urn:t> 33 }"))
+        await engine.scheduler.submit(Update("DELETE WHERE { ?reading <urn:value> 32 }"))
+        await engine.scheduler.submit(Update(f"INSERT DATA {{ <urn:stove> {reading(40)} }}"))
+        await engine.scheduler.submit(Update("DELETE WHERE { ?reading <urn:value> 33 }"))
         await until(lambda: health()["sent"] >= 3)
     texts = [json.loads(request.body)["text"] for request in receiver.came]
     assert texts == ["oven is too hot", "stove is too hot", "oven is back to normal"]
