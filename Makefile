@@ -18,15 +18,18 @@ demo: $(VENV)/run.ok          ## a bike-share network on generated data
 	$(BIN)/triplewire demo
 
 PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
+NOT_SLOW = -m "not slow and not interop and not soak"
+COSTLY = skip
 PYTEST_ALL = $(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
 
-test: $(VENV)/dev.ok typing-links  ## the quick tests
-	$(PYTEST) -m "not slow and not interop and not soak"
+test: $(VENV)/dev.ok typing-links  ## the quick tests; COSTLY=record measures which tests are too costly for them
+	$(PYTEST) $(NOT_SLOW) --costly=$(COSTLY)
 
 # The slow tests wait more, for kills and for Kafka, so they get another worker.
 test-middle test-all: WORKERS = 4
 
-test-middle: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs: those marked `promise`, and the cheap ones
+test-middle: $(VENV)/dev.ok typing-links  ## the other tests that CI runs: the costly, the promised and the cheap slow ones
+	$(PYTEST) $(NOT_SLOW) --costly=only
 	$(PYTEST_ALL) --middle-tier
 
 test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/10 runs the third of ten parts

@@ -15,6 +15,7 @@ import httpx._transports.default
 import pytest
 from hypothesis import settings
 from support import mistakes, selection
+from support.costly import COSTLY_PATH, CostlyRecorder, CostlySelection
 from support.durations import DURATIONS_PATH, DurationRecorder
 from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
@@ -178,7 +179,8 @@ def pytest_make_collect_report(collector):
 
 
 def pytest_addoption(parser):
-    """Declare the options that use or record the durations of slow tests."""
+    """Declare the options that use or record the durations of tests."""
+    parser.addoption("--costly", choices=["skip", "only", "record"], help=f"what to do with the tests in {COSTLY_PATH}")
     parser.addoption("--middle-tier", action="store_true", help="run the slow tests that are cheap or marked `promise`")
     parser.addoption("--part", metavar="NUMBER/COUNT", help="run one of several parts of about the same duration")
     parser.addoption("--record-durations", action="store_true", help=f"update {DURATIONS_PATH} from this run")
@@ -187,6 +189,10 @@ def pytest_addoption(parser):
 @pytest.hookimpl(trylast=True)  # after Hypothesis has loaded the profile
 def pytest_configure(config):
     """Apply the options, declare the marks of quick tests, and make seeded profiles always try the same examples."""
+    if config.option.costly == "record":
+        config.pluginmanager.register(CostlyRecorder())
+    elif config.option.costly:
+        config.pluginmanager.register(CostlySelection(config.rootpath, wants_costly=config.option.costly == "only"))
     if config.option.middle_tier:
         config.pluginmanager.register(MiddleTier(config.rootpath))
     if config.option.part:

@@ -184,6 +184,7 @@ def test_syntax_error_is_marked_and_previous_results_stay(page, text, message, m
     expect(marks).to_have_count(0)
 
 
+@pytest.mark.smoke
 def test_markup_in_a_literal_is_shown_as_text(page, broker):
     post_update(broker, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
     run_query(page, "SELECT ?o { <urn:x> <urn:html> ?o }")

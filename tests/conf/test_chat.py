@@ -54,6 +54,7 @@ async def stored(broker) -> int:
         return len(await client.select(EVERYTHING))
 
 
+@pytest.mark.smoke
 async def test_chat_message_is_received_then_confirmed_to_sender_then_removed_from_store(fresh_broker):
     """See figure 8 of the paper."""
     book: list[tuple[str, str]] = []

@@ -277,6 +277,7 @@ def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_p
         assert row["o"]["value"] == "2"
 
 
+@pytest.mark.smoke
 def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
         token = broker.token()

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.costly import COSTLY_PATH, MAX_FUNCTION_S
 from support.durations import CHEAP_FILES_BUDGET_S, DURATIONS_PATH, Durations, Partition
 from support.subsets import Part
 
@@ -57,6 +58,18 @@ def test_middle_tier_runs_all_promises_and_the_cheap_files_and_records_only_thos
     durations = Durations.read(checkout)
     assert durations.measured.pop(CHEAP) != CHEAP_FILES_BUDGET_S - 1
     assert durations == Durations({COSTLY: CHEAP_FILES_BUDGET_S}, {ESTIMATED: 1})
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_costly_test_moves_to_the_middle_tier_unless_it_is_a_smoke_test(checkout):
+    costly = f"(): import time; time.sleep({MAX_FUNCTION_S + 0.1})\n"
+    (checkout / COSTLY).write_text(f"import pytest\ndef test_costly{costly}@pytest.mark.smoke\ndef test_smoke{costly}")
+    run_tests(checkout, "--costly=record", COSTLY)
+    assert "test_smoke" in (checkout / COSTLY_PATH).read_text()
+    assert run_tests(checkout, "--costly=only") == [f"{COSTLY}::test_costly"]
+    unlisted = [f"{file}::test_quick" for file in (CHEAP, ESTIMATED, NEW)]
+    assert run_tests(checkout, "--costly=skip", "-m", "not slow") == sorted([f"{COSTLY}::test_smoke", *unlisted])
 
 
 def test_parts_run_each_test_exactly_once(checkout):

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import sysconfig
 
+import pytest
 from support.book_blocks import check_shell_block
 from support.checkout import ROOT
 from support.readme import BLOCKS, README, find_block, output_after, run_shell_example
@@ -16,6 +17,7 @@ from support.readme import BLOCKS, README, find_block, output_after, run_shell_e
 from triplewire.clients import connect
 
 
+@pytest.mark.smoke
 def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
     run_shell_example(fresh_broker, tmp_path, sysconfig.get_path("scripts"))
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 VERSIONS_FOLDER = Path(__file__).with_name("versions")
 # `record.py` sets this variable to the version whose results the tests write instead of comparing them.
@@ -38,6 +39,8 @@ class Release:
 
 
 RELEASES = [Release(path.parent.name) for path in sorted(VERSIONS_FOLDER.glob("*/surface.json"))]
+OLDEST_RELEASE = Release("0.1.0-early")
+NEWEST_RELEASE = max(RELEASES, key=lambda release: Version(release.version.partition("-")[0]))
 
 
 class StoredFolder:
@@ -80,6 +83,8 @@ def with_stored(scenario: str, *, slow_versions: tuple[str, ...] = ()) -> pytest
         folder = StoredFolder(release, scenario)
         if folder.tar_path.exists():
             marks = [pytest.mark.slow, pytest.mark.promise] if release.version in slow_versions else []
+            if release in {OLDEST_RELEASE, NEWEST_RELEASE}:
+                marks.append(pytest.mark.smoke)
             cases.append(pytest.param(folder, id=release.version, marks=marks))
     return pytest.mark.parametrize("stored", cases, indirect=True)
 

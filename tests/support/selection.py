@@ -10,7 +10,8 @@ import pytest
 
 QUICK_EXPRESSION = "not slow and not interop and not soak"  # as in the Makefile
 MARKS = (
-    "quick: `make test` has it, although its module is marked `slow`",
+    "smoke: `make test` has it, whatever it costs",
+    "quick: it is not `slow`, although its module is",
     "quick_cases(count): `make test` has this many of its parameter combinations, and the others are `slow`",
 )
 _EXCLUDING_MODULE_MARK = re.compile(r"^pytestmark = \[?pytest\.mark\.(slow|interop|soak)\b", re.MULTILINE)

@@ -88,6 +88,7 @@ def serve(tmp_path):
     return run
 
 
+@pytest.mark.smoke
 async def test_start_raises_the_alarms_of_the_stop_and_no_others(serve, mosquitto, pager):
     sections = build_settings(f"mqtt://127.0.0.1:{mosquitto.port}/sensors/+", pager)
     async with serve(sections, STOP_S) as broker:
