@@ -11,7 +11,7 @@ quantity that is called `time` or `value` is one like any other.
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import islice
@@ -108,6 +108,21 @@ class ShortForm:
                 outcome = ElementOutcome.SKIPPED if is_skipped else ElementOutcome.REFUSED
                 element.leave_out(outcome, f"{error}{json_error}")
         return [element for element, _ in results]
+
+    def is_single_report(self, context: MessagePathContext) -> bool:
+        """Return whether a whole message is one report, so that an input with `each` takes it beside its uploads.
+
+        A message that also has values in a list is none. A misspelled `each` would otherwise lose those silently.
+        """
+        if not self._has_values(context):
+            return False
+        for item in _iter_listed_objects(context.json_document):
+            if self._has_values(MessagePathContext(context.message, context.json_document, item)):
+                return False
+        return self._read_report(context).error is None
+
+    def _has_values(self, context: MessagePathContext) -> bool:
+        return any(finding.name and finding.is_present for finding in self._quantities.find(context))
 
     def _read_report(self, context: MessagePathContext) -> _Report:
         all_findings = self._quantities.find(context)
@@ -208,3 +223,15 @@ def _create_binder(base: str, *, has_unit: bool) -> UpdateBinder:
         variables["unit"] = {}
     entry = {"sparql": _UPDATE.format(unit="; ex:unit ?unit" if has_unit else ""), "forcedBindings": variables}
     return UpdateBinder(Profile.of({"namespaces": {"ex": base}, "updates": {"reading": entry}}), "reading")
+
+
+def _iter_listed_objects(document: object) -> Iterator[object]:
+    """Yield the objects in all arrays of a JSON value."""
+    remaining = [document]
+    while remaining:
+        value = remaining.pop()
+        if isinstance(value, dict):
+            remaining += value.values()
+        elif isinstance(value, list):
+            remaining += value
+            yield from (item for item in value if isinstance(item, dict))

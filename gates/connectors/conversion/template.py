@@ -79,8 +79,9 @@ class MessageToUpdateConverter:
             return _skip_message(message, "the message is empty")
         check_size(message.body, config)
         pages, json_error = parse_pages(message.body, config) if self._needs_parsed_json_body else ([None], "")
-        if self._find_json_elements is None:
-            contexts = [MessagePathContext(message, pages[0], pages[0])]
+        whole = MessagePathContext(message, pages[0], pages[0])
+        if self._find_json_elements is None or (len(pages) == 1 and self._is_single_report(whole)):
+            contexts = [whole]
             may_skip = config.filters and not json_error
         else:
             try:
@@ -107,6 +108,17 @@ class MessageToUpdateConverter:
             if [element.values for element in copies] == [element.values for element in kept]:
                 return excerpt
         return message
+
+    def _is_single_report(self, whole: MessagePathContext) -> bool:
+        """Return whether a message lacks the list that `each` names, and has the values of one moment instead."""
+        assert self._find_json_elements is not None
+        if not isinstance(self._form, ShortForm) or not isinstance(whole.json_document, dict):
+            return False
+        if self._config.each != "$body":
+            with suppress(ValueError):
+                self._find_json_elements(whole.json_document)
+                return False
+        return self._form.is_single_report(whole)
 
     def _is_deletion_marker(self, message: InputMessage) -> bool:
         # MQTT deletes a retained message with an empty one. But an empty message can also come from a faulty device, so

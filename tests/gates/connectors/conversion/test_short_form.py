@@ -14,7 +14,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
-from triplewire.broker.errors import ConfigError, RequestTooLarge
+from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
 from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
@@ -247,3 +247,20 @@ def test_digest_changes_with_each_setting_that_changes_the_readings():
     changes += [{"values": {"v": entry}} for entry in ("x", {"unit": "x"}, {"range": [0, 1]})]
     digests = {create_converter(**{"values": ["v"], **change}).digest for change in changes}
     assert len(digests) == len(changes)
+
+
+@pytest.mark.parametrize("each", ["log", "$body"])
+def test_input_for_uploads_also_takes_a_single_report(each):
+    report = {"id": "a", "v": 1, "gateways": [{"rssi": -80}]}
+    for body in report, {"log": [report]} if each == "log" else [report]:
+        assert apply(convert(body, each=each, values=["v"], filters=True))[0] == [["a/v", 1]]
+
+
+def test_value_of_the_whole_message_hides_neither_its_elements_nor_a_wrong_path():
+    upload = {"id": "a", "v": 1, "log": [{"v": 2}], "parts": {"x": {"v": 3}}}
+    settings = {"sensor": "$message.id", "values": ["v"]}
+    assert apply(convert(upload, each="log", **settings))[0] == [["a/v", 2]]
+    assert apply(convert(upload | {"log": []}, each="parts", **settings))[0] == [["a/v", 3]]
+    assert not convert(upload | {"log": []}, each="$.parts[?@.v > 5]", **settings).updates
+    with pytest.raises(MalformedRequest, match="logs"):
+        convert(upload, each="logs", **settings)
