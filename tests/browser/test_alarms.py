@@ -242,3 +242,12 @@ def test_view_is_accessible_and_fits_a_phone(site, browser, axe):
         page.get_by_role("link", name="Server room").first.click()
         expect(page.locator(".resource-alarms")).to_be_in_viewport(ratio=1)
         audit_on_desktop_and_phone(page, axe, "resource-alarms")
+
+
+def test_resources_with_the_same_label_get_their_ids(site, browser):
+    post_update(site, 'INSERT DATA { :north <urn:t> 30 ; rdfs:label "Hall" . :south rdfs:label "Hall" }')
+    with open_page(browser, site.http, "alarms") as page:
+        names = alarm_rows(page).locator("td:first-child")
+        expect(names).to_have_text(["Hall"])
+        post_update(site, "INSERT DATA { :south <urn:t> 30 }")
+        expect(names).to_have_text(["Hall (south)", "Hall (north)"])

@@ -81,9 +81,9 @@ export function renderResourceLink(iri) {
 }
 
 /** Render a link to a resource's page, whose text is cut in the middle if it has too little room. */
-export function renderCuttableLink(term) {
+export function renderCuttableLink(term, formatName = name => name) {
   const link = el("a", { class: "resource", href: resourceHref(term.value), title: term.value });
-  const showName = () => setCuttableText(link, termText(term));
+  const showName = () => setCuttableText(link, formatName(termText(term)));
   showName();
   requestLabel(term.value, showName, link);
   return link;

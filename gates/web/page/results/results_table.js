@@ -62,9 +62,9 @@ export class ResultsTable {
     if (this.stackedRows) return;
     this.stackedRows = new StackedRows(this.grid, Boolean(this.rowAction));
     // The table itself grows when labels arrive. A change of the layout inside the observer's callback is an error.
-    const observer = new ResizeObserver(() =>
-      requestAnimationFrame(() => this.entries && this.element.offsetParent && this.show(this.entries)),
-    );
+    const updateLayout = () => this.entries && this.element.offsetParent && this.show(this.entries);
+    const observer = new ResizeObserver(() => requestAnimationFrame(updateLayout));
+    this.scheduleLayout = throttle(updateLayout, 300);
     for (const target of [this.element, this.grid.table]) observer.observe(target);
   }
 
@@ -107,7 +107,11 @@ export class ResultsTable {
 
   renderCell(name, row) {
     const term = row[name];
-    if (this.tileColumns) return this.tileColumns.renderCell(name, term);
+    if (this.tileColumns) {
+      // Only the labels show whether two resources need their IDs to be told apart.
+      if (term?.type === "uri" && cachedLabel(term.value) === null) requestLabel(term.value, this.scheduleLayout);
+      return this.tileColumns.renderCell(name, term);
+    }
     const render = this.showsExactTerms ? renderExactTerm : renderTerm;
     return this.grid.wrapsText ? render(term, MAX_WRAPPED_CHARACTERS) : render(term);
   }

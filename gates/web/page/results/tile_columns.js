@@ -2,7 +2,8 @@
 
 import { classifyColumns } from "../charts/columns.js";
 import { ValueFormat, chooseDecimals, renderLimitSign } from "../charts/value_format.js";
-import { TIME_WITH_ZONE, renderCuttableLink, renderTerm, termText } from "../rdf/term_view.js";
+import { cachedLabel } from "../rdf/labels.js";
+import { TIME_WITH_ZONE, renderCuttableLink, renderTerm, shortName, termText } from "../rdf/term_view.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 import { renderRelativeTime } from "../ui/relative_time.js";
@@ -24,6 +25,7 @@ export class TileColumns {
     this.titlesByName = parseColumnTitles(options.columnTitles);
     this.lengthsByName = new Map(); // the characters of a column's title and its longest value so far
     this.showsAges = false;
+    this.namesakes = new Set(); // the labels that several resources of one column have had
   }
 
   getTitle = name => this.titlesByName.get(name) ?? deriveTitle(name);
@@ -45,11 +47,19 @@ export class TileColumns {
       this.decimalsByName.set(name, Math.max(decimals, this.decimalsByName.get(name) ?? 0));
     }
     for (const name of variables) {
+      this.addNamesakes(rows.map(row => row[name]));
       const lengths = rows.slice(-MAX_MEASURED_ROWS).map(row => this.measureCell(name, row[name]));
       const length = this.getTitle(name).length + Math.max(0, ...lengths);
       this.lengthsByName.set(name, Math.max(length, this.lengthsByName.get(name) ?? 0));
     }
-    return JSON.stringify([this.valueName, [...this.decimalsByName], isNarrow]);
+    return JSON.stringify([this.valueName, [...this.decimalsByName], isNarrow, this.namesakes.size]);
+  }
+
+  addNamesakes(terms) {
+    const iris = new Set(terms.filter(term => term?.type === "uri").map(term => term.value));
+    for (const [label, group] of Map.groupBy(iris, cachedLabel)) {
+      if (label !== null && group.length > 1) this.namesakes.add(label);
+    }
   }
 
   /** Estimate the characters of a cell. */
@@ -66,7 +76,11 @@ export class TileColumns {
   }
 
   renderCell(name, term) {
-    if (term?.type === "uri") return renderCuttableLink(term);
+    if (term?.type === "uri") {
+      return renderCuttableLink(term, label =>
+        this.namesakes.has(label) ? `${label} (${shortName(term.value)})` : label,
+      );
+    }
     if (this.isShownAsAge(term)) return renderRelativeTime(termToTimestamp(term));
     const number = termToNumber(term);
     if (number === null) return term ? renderText(term) : "";
