@@ -38,6 +38,7 @@ _IRI_HEADER_REGEX: Final = re.compile(rf"(?:{SENSOR_WORD_PATTERN} ?)?[ui]ri")
 _DEVICE_ID_HEADER_REGEX: Final = re.compile(
     rf"(?:.* )?(?:serial|ean|eui|mac)(?: {ID_WORD_PATTERN})?|{SENSOR_WORD_PATTERN} .*\b{ID_WORD_PATTERN}"
 )
+_QUALIFIED_SENSOR_ID_REGEX: Final = re.compile(rf".+ {SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}")  # as `meta_device_id`
 _NON_DEVICE_WORD_REGEX: Final = re.compile(r"\b(?:type|model|status|quality|unit|param\w*|variable|method|source)\b")
 _LONG_NUMBER_REGEX: Final = re.compile(r"[0-9]{11,}")
 _TIME_WORD_REGEX: Final = re.compile(r"time|date|creat|epoch|\b(?:at|ts|start|end|stop)\b")
@@ -167,6 +168,7 @@ def _find_column_of_sensor_ids(
         return named[0]
     if named:
         # Two stations can have one name. An ID that recurs under several names is no substitute for the name.
+        sensor_ids += [index for index in ids if _QUALIFIED_SENSOR_ID_REGEX.fullmatch(split_header(names[index]))]
         finer = [i for i in sensor_ids if _count_distinct(sheet, i) == _count_distinct(sheet, i, named[0])]
         # Among equals the ID wins, as in a register.
         return max([*finer, named[0]], key=lambda index: _count_distinct(sheet, index))

@@ -80,7 +80,9 @@ def test_draft_of_a_remote_file_asks_for_a_local_sample(capsys):
     assert "sample" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("column", ["dev_eui", "devEui", "DevEUI", "DEVEUI", "Device EUI", "station_id"])
+@pytest.mark.parametrize(
+    "column", ["dev_eui", "devEui", "DevEUI", "DEVEUI", "Device EUI", "station_id", "meta_device_id"]
+)
 @pytest.mark.parametrize("neighbor", ["name", "device_name", "comment"])
 def test_readings_and_register_choose_the_same_id_although_no_times_coincide(tmp_path, column, neighbor):
     def format_device(number):
