@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
+from triplewire.broker.values.iri_encoding import encode_iri_part
 
 from .connectors import SHORT_FORM_FIELDS, InputConfig
 from .history import HistoryConfig
@@ -44,6 +46,20 @@ def add_input_histories(config: Config) -> Config:
             time=history.time or "time",
         )
     return replace(config, history=histories)
+
+
+def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[float, float]]:
+    """Return the range outside of which no input of a history accepts a number, by the property in N-Triples."""
+    bounds: dict[str, list[float]] = {}
+    for input_ in config.inputs.values():
+        if input_.history != history_name:
+            continue
+        if not input_.values:  # it accepts any value of any quantity
+            return {}
+        for name, quantity in input_.values.items():
+            property_ = f"<{get_base(input_, config)}{encode_iri_part(name)}>"
+            bounds.setdefault(property_, []).extend(quantity.range or (-math.inf, math.inf))
+    return {property_: (min(numbers), max(numbers)) for property_, numbers in bounds.items()}
 
 
 def check_short_form(path: str, input_: InputConfig, config: Config) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import translate_setting_errors
+from triplewire.broker.config.short_form import find_value_ranges
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
@@ -70,6 +71,7 @@ class HistoryDefinition:
         self.time_index = self._find_column("time", self.time_variable) if settings.time else None
         self.key_columns = list_key_columns(self.key_variables)
         self.max_age_us = self._parse_duration("max_age", settings.max_age)
+        self.value_ranges = find_value_ranges(name, config)
         self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
         if settings.max_hold and not settings.time:
             raise self._invalid("max_hold", "it needs `time`, because otherwise a repeated value gives no point")

@@ -28,7 +28,9 @@ def parse_keys(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) ->
         variable, key = match.groups() if match else ("", text)
         keys_by_variable.setdefault(variable, []).append(_parse_term(key) if key.startswith(("<", '"')) else key)
     if "" in keys_by_variable and len(keys_by_variable) > 1:
-        raise click.BadParameter("name the variable in each key, or in none")
+        raise click.BadParameter(
+            "name the variable in each key or in none, as in sensor=sensor:a and property=ex:level"
+        )
     return keys_by_variable.get("") or keys_by_variable or None
 
 

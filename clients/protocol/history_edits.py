@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sized
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, tzinfo
 from http import HTTPStatus
 from typing import Any, TypedDict, TypeVar
@@ -72,6 +72,7 @@ class Backfill:
         skipped: The number of points that a history of states did not store, because they are in the future or
             not before their key's present value.
         edits: The IDs for `undo` of the requests that stored points, oldest first.
+        out_of_range: The number of points that were not stored, because they are outside the `range` of the inputs.
     """
 
     stored: int = 0
@@ -79,6 +80,7 @@ class Backfill:
     expired: int = 0
     skipped: int = 0
     edits: tuple[str, ...] = ()
+    out_of_range: int = field(default=0, repr=False)  # so that programs print the same as with earlier releases
 
     def __add__(self, other: Backfill) -> Backfill:
         return Backfill(
@@ -87,6 +89,7 @@ class Backfill:
             self.expired + other.expired,
             self.skipped + other.skipped,
             self.edits + other.edits,
+            self.out_of_range + other.out_of_range,
         )
 
     def describe_omissions(self) -> list[str]:
@@ -94,6 +97,7 @@ class Backfill:
         counts = {
             "older than the history's max_age": self.expired,
             "in the future, or not before their key's present value": self.skipped,
+            "outside the range that the history's inputs accept": self.out_of_range,
         }
         return [f"{count:,} points were not stored: they are {reason}" for reason, count in counts.items() if count]
 
@@ -205,4 +209,6 @@ def _decode_edit(member: Any) -> HistoryEdit:
 
 def _decode_backfill(reply: Any) -> Backfill:
     edits = (reply["edit"],) if reply["stored"] else ()
-    return Backfill(reply["stored"], reply["replaced"], reply["expired"], reply["skipped"], edits)
+    return Backfill(
+        reply["stored"], reply["replaced"], reply["expired"], reply["skipped"], edits, reply.get("out_of_range", 0)
+    )

@@ -29,6 +29,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
 from triplewire.broker.history.history import History
+from triplewire.broker.history.points import Value
 from triplewire.broker.history.read.edit_list import list_edits
 from triplewire.broker.history.read.reading import ReadDeadline, open_snapshot
 from triplewire.broker.model import HistoryEditRequest
@@ -146,9 +147,10 @@ class HistoryEditGate:
         if request.media_type not in {_TSV_MEDIA_TYPE, _CSV_MEDIA_TYPE}:
             raise UnsupportedMediaType(f"the points must be {_TSV_MEDIA_TYPE} or {_CSV_MEDIA_TYPE}")
         body, is_csv = await request.read_body(), request.media_type == _CSV_MEDIA_TYPE
-        parts, expired_count = await self._run(lambda: _prepare_backfill(history, body, is_csv=is_csv))
+        parts, omitted_counts = await self._run(lambda: _prepare_backfill(history, body, is_csv=is_csv))
         edit = _create_edit(history, request.client_access.rights, EditKind.BACKFILL)
-        counts = Counter(stored=0, replaced=0, expired=expired_count, skipped=0)
+        counts = Counter(stored=0, replaced=0, expired=0, skipped=0)
+        counts.update(omitted_counts)
         # One part at a time, so that a backfill takes little of the history's queue.
         for number, arguments in enumerate(parts):
             counts.update(await self._apply(history, replace(edit, part=number, arguments=arguments)))
@@ -193,8 +195,8 @@ def _intersect(left: GraphSet, right: GraphSet) -> GraphSet:
     return right if left is None else left if right is None else left & right
 
 
-def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[list[str], int]:
-    """Return the arguments of a backfill's records, and the number of points that `max_age` would delete at once."""
+def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[list[str], dict[str, int]]:
+    """Return the arguments of a backfill's records, and the numbers of omitted points by their reason."""
     definition = history.definition
     has_time = definition.time_index is not None
     parser = BackfillParser(definition.key_columns, has_time=has_time, is_csv=is_csv)
@@ -206,4 +208,20 @@ def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[l
         for key, values in values_by_key.items():
             values_by_key[key] = {time_us: value for time_us, value in values.items() if time_us >= cutoff_us}
             expired_count += len(values) - len(values_by_key[key])
-    return list(encode_backfill_parts(values_by_key)), expired_count
+    omitted_counts = {"expired": expired_count}
+    if definition.value_ranges:
+        omitted_counts["out_of_range"] = _remove_out_of_range(values_by_key, definition.value_ranges)
+    return list(encode_backfill_parts(values_by_key)), omitted_counts
+
+
+def _remove_out_of_range(values_by_key: dict[str, dict[int, Value]], ranges: Mapping[str, tuple[float, float]]) -> int:
+    """Remove the numbers that the history's inputs would refuse as live readings, and return their count."""
+    count = 0
+    for key, values in values_by_key.items():
+        if bounds := ranges.get(key.rpartition("\t")[2]):
+            lowest, highest = bounds
+            for time_us, (_, number, _) in list(values.items()):
+                if number is not None and (number < lowest or number > highest):
+                    del values[time_us]
+                    count += 1
+    return count

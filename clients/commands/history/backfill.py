@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +18,7 @@ from triplewire.clients.historic.loading.history_keys import find_disjoint_keys
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
-from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.plain.preview import Reading
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping, plan_points
 from triplewire.clients.sparql import SparqlClient
@@ -76,7 +77,9 @@ class HistoryDestination:
         if pace.restart_from_beginning:
             progress_file.save(START_POSITION)
         with self.broker.create_client() as client, self.broker.create_recorder(origin) as recorder:
-            self._warn_of_disjoint_keys(client, files)
+            self._warn_of_disjoint_keys(
+                client, files.read_lines(), "run `triplewire import undo`, and correct the mapping"
+            )
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)
             uploader = PointUploader(
@@ -94,14 +97,22 @@ class HistoryDestination:
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
 
-    def _warn_of_disjoint_keys(self, client: SparqlClient, files: NQuadsPartFiles) -> None:
+    def check_preview(self, readings: Iterable[Reading]) -> None:
+        """Warn if the readings of a dry run continue none of the history's series."""
+        variables = self.points.key_variables
+        if set(variables) <= set(Reading._fields):
+            keys = ("\t".join(f"<{getattr(reading, name)}>" for name in variables) for reading in readings)
+            with self.broker.create_client() as client:
+                self._warn_of_disjoint_keys(client, (f"{key}\t\t".encode() for key in keys), "correct the mapping")
+
+    def _warn_of_disjoint_keys(self, client: SparqlClient, lines: Iterator[bytes], remedy: str) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.
-            if examples := find_disjoint_keys(client, self.name, files.read_lines()):
+            if examples := find_disjoint_keys(client, self.name, lines):
                 print_warning(
                     f"this import shares no key with the history {self.name}, so it starts new series. "
                     f"The import has keys such as {examples.backfill_key:.300}, "
                     f"and the history has keys such as {examples.history_key:.300}. "
-                    "If they should be the same, run `triplewire import undo`, and correct the mapping"
+                    f"If they should be the same, {remedy}"
                 )
 
     def _summarize(self, uploader: PointUploader, duration_s: float, undo_command: str | None) -> list[str]:

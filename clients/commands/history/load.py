@@ -6,6 +6,7 @@ import math
 import os
 import shutil
 import sys
+from collections.abc import Mapping
 from collections.abc import Mapping as Named
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -239,7 +240,7 @@ def load(  # noqa: PLR0917 - one for each option
     register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, mapping)
     if dry_run:
-        print_mapping_preview(mapping_file, mapping, paths, spark, as_points=backfill is not None)
+        _run_dry(mapping_file, mapping, paths, spark, backfill)
         return
     if register is not None and not needs_parts():
         result = map_without_spark(override_source_paths(mapping, paths), spark, "this import")
@@ -277,6 +278,18 @@ def load(  # noqa: PLR0917 - one for each option
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)
         InputFingerprintFile(job.output_folder, os.environ).remove()
+
+
+def _run_dry(
+    mapping_file: Path,
+    mapping: MappingPlan,
+    paths: Mapping[str, str],
+    spark: SparkOptions,
+    backfill: HistoryDestination | None,
+) -> None:
+    preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=backfill is not None)
+    if backfill is not None:
+        backfill.check_preview(preview.readings)
 
 
 def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:

@@ -255,9 +255,7 @@ def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
     keys = dict.fromkeys(_find_guessed_keys(mapping_file.read_text("utf-8", "replace")))
     if not keys:
         return ()
-    return (
-        f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`, and remove the mark",
-    )
+    return (f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`",)
 
 
 def _find_guessed_keys(mapping_text: str) -> Iterator[str]:

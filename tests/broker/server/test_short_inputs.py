@@ -12,6 +12,8 @@ from support.numbered_readings import list_set_aside, run_connectors_command
 from support.value_histories import HTTP, parse_rows, read_values, update
 from support.waiting import wait_until
 
+from triplewire.clients import cli
+
 pytestmark = pytest.mark.slow
 
 INPUT = {"receive": True, "each": "$body", "sensor": "id", "time": "at", "values": {"t": "t", "h": "h"}}
@@ -138,3 +140,27 @@ def test_feed_applies_its_document_again_for_a_new_quantity(reloadable):
         wait_until(lambda: read_present(broker) == {"sensor/a/t": "1"})
         broker.reload(inputs={"a": section})
         wait_until(lambda: read_present(broker) == {"sensor/a/t": "1", "sensor/a/h": "2"})
+
+
+@pytest.mark.quick
+def test_backfill_leaves_out_what_all_inputs_would_refuse(reloadable, data, tmp_path, monkeypatch, capsys):
+    def run(command):
+        assert cli.run([*command.split(), "--url", broker.http]) == 0
+        return capsys.readouterr().err
+
+    monkeypatch.chdir(tmp_path)
+    rows = [f"a,2024-01-0{day}T00:00:00Z,{value},{value}\n" for day, value in enumerate([-1, 0, 40, 41], 1)]
+    (tmp_path / "past.csv").write_text("".join(["sensor,time,t,h\n", *rows]))
+    assert cli.run(["import", "draft", "past.csv", "--out", "past.toml"]) == 0
+    broker = reloadable(*data, inputs={"a": RECORDED})
+    first = RECORDED | {"values": {"t": {"range": [0, 30]}, "h": {"range": [0, 30]}}}
+    broker.reload(inputs={"a": first, "b": RECORDED | {"values": {"t": {"range": [10, 40]}, "h": "h"}}})
+    post(broker, build_report(0, "other", h=5))
+
+    backfill = "import past.csv --mapping past.toml --history readings --no-spark"
+    assert "sensor/other" in run(f"{backfill} --dry-run")  # the warning that no key is shared
+    assert "warning: 2 points" in run(backfill)
+    assert "sensor/other" not in run(f"{backfill} --dry-run")
+    points = read_values(broker, "readings")
+    assert [float(value) for _, name, value in points if name == "t"] == [0, 40]
+    assert len(points) == 7
