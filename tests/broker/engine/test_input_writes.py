@@ -321,6 +321,27 @@ async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
         assert max(map(len, changes())) == 3
 
 
+async def test_upload_in_a_batch_keeps_its_steps_apart_from_the_next_message(mosquitto):
+    input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 200}
+    bodies = []
+    for number in range(5):
+        bodies += [build_series(1, 2, sensor=f"a{number}"), build_series(3, sensor=f"b{number}")]
+    async with running_site(input_) as site:
+        changes = await site.record_changes()
+        await until(lambda: "SUBACK" in mosquitto.log.read_text())
+        publish.multiple([("readings", json.dumps(body), 1) for body in bodies], "127.0.0.1", mosquitto.port)
+        await until(lambda: sum(3 in change for change in changes()) == 5)
+        assert changes() == [[1], [2], [3]] * 5
+
+
+async def test_input_waits_for_a_trigger_on_which_a_rule_depends(monkeypatch):
+    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
+    async with running_site(alarms={"high": COPY_RULE}, triggers=triggers(copy=COPY)) as site:
+        for minute, values in enumerate([[4] * 20 + [9] * 5 + [4] * 20, [3] * 45]):
+            await site.post([build_reading(f"s{number}", minute, value) for number, value in enumerate(values)])
+        assert len(await site.list_alarms()) == 5
+
+
 @pytest.mark.parametrize("is_one_upload", [False, True])
 async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
     monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)

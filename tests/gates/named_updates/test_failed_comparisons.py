@@ -105,6 +105,7 @@ def test_call_passes_only_if_the_comparison_is_false(define, seed):
         (":s :p ?o FILTER(NOW() > ?o)", ':s :p "2020-01-01"^^xsd:date', REFUSED),
         (":s :p ?o FILTER(NOW() > ?o)", ':s :p "2999-01-01"^^xsd:date', PASSED),
         (":s :p ?o FILTER(?o > 1)", ':s :p "5"', UNDECIDED),
+        (":s :p ?max OPTIONAL { :s :q ?min } FILTER(!(3 <= ?max && 3 >= ?min))", ':s :p "5"', UNDECIDED),
         (":s :p ?o FILTER(?o > 1)", ':s :p "NaN"^^xsd:double', UNDECIDED),
         (":s :p ?o FILTER(?o > 1)", ':s :p "5", 5', REFUSED),
         (":s :p ?o FILTER(?o > 1) FILTER(ISNUMERIC(?o))", ':s :p "5"', PASSED),

@@ -134,6 +134,21 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
             path = shutil.copytree(path.parent, tmp_path / str(first_step)) / path.name  # as a kill leaves the file
 
 
+def test_range_can_start_within_a_day_that_has_merged_and_unmerged_points(tmp_path):
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        hours = [hour * DAY_US // 24 for hour in range(24 * 10)]
+        for step, times in (1, hours[:14]), (2, hours[14:]):
+            change = Change(step, [(KEYS[0], time_us, (4, 1.0, None)) for time_us in times])
+            file.append([change], Position(step, step), may_defer=step == 2)
+        with closing(connect_for_reading(file.path)) as connection:
+            snapshot = HistorySnapshot(SimpleNamespace(file=file), connection, lambda: None, is_complete=True)
+            (series,) = snapshot.list_series()
+            selection = Selection(key_terms=(), aggregates=TOTALS)
+            aggregation = Aggregation(snapshot, selection, INTERVALS[0], KnownTime([], MAX_TIME_US), MAX_TIME_US)
+            ((_, summary),) = aggregation.summarize((series.id, hours[12], MAX_TIME_US))
+    assert summary.count == len(hours[12:])
+
+
 def test_totals_follow_an_older_file_and_the_changes_of_other_programs(tmp_path):
     path = tmp_path / "a.sqlite"
     with closing(HistoryFile(path)) as file:

@@ -70,3 +70,9 @@ def test_example_in_the_manual_is_safe_because_it_limits_the_roles(tmp_path):
     viewer, editor = list_warnings(tmp_path, "", example.partition("[groups.viewer]")[0])
     assert "groups.viewer" in viewer
     assert "groups.editor" in editor
+
+
+def test_trigger_that_stays_in_its_graph_but_also_reads_a_private_one_gets_a_warning(tmp_path):
+    trigger = TRIGGER.replace("WHERE {", "WHERE { GRAPH ?g { ?s a [] }") % "INSERT { GRAPH ?g { ?s <urn:q> ?v } }"
+    (warning,) = list_warnings(tmp_path, trigger, READER)
+    assert "triggers.a" in warning

@@ -87,6 +87,11 @@ def test_partitions_keep_their_spelling_and_files_beside_them_are_read(read, tmp
     assert read(path)[0] == ["007", "1.1", "1.10", "8", "a/b ü+50%"]
 
 
+def test_partition_that_only_resembles_a_date_keeps_its_spelling(read, tmp_path):
+    write_reading(tmp_path / "in/room=2024-W05/a.parquet")
+    assert read()[0] == ["2024-W05"]
+
+
 def test_partitions_give_times_and_ids_with_leading_zeros(read, tmp_path):
     for room in ("007", "7"):
         write_reading(tmp_path / f"in/t=2024-05-01/room={room}/a.parquet", t=["no time"])
