@@ -162,13 +162,14 @@ def _find_column_of_sensor_ids(
     filled = [index for index in candidates if all(sheet.column_cells(index))]
     ids = [index for index in filled if has_ids(names[index], sheet.column_cells(index))]
     sensor_ids = [index for index in ids if _rank_header(names[index]) is _Rank.SENSOR_ID]
+    qualified_ids = [index for index in ids if _QUALIFIED_SENSOR_ID_REGEX.fullmatch(split_header(names[index]))]
     named = [index for index in candidates if _is_named_sensor_column(sheet, index, time_indexes)]
     named += [index for index in filled if _PLACE_HEADER_REGEX.fullmatch(names[index])]
     if named and _rank_header(names[named[0]]) is _Rank.SENSOR_ID:
         return named[0]
     if named:
         # Two stations can have one name. An ID that recurs under several names is no substitute for the name.
-        sensor_ids += [index for index in ids if _QUALIFIED_SENSOR_ID_REGEX.fullmatch(split_header(names[index]))]
+        sensor_ids += qualified_ids
         finer = [i for i in sensor_ids if _count_distinct(sheet, i) == _count_distinct(sheet, i, named[0])]
         # Among equals the ID wins, as in a register.
         return max([*finer, named[0]], key=lambda index: _count_distinct(sheet, index))
@@ -178,6 +179,8 @@ def _find_column_of_sensor_ids(
     separating = next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
     if separating is not None:
         return separating
+    if varying_ids := [index for index in qualified_ids if _count_distinct(sheet, index) > 1]:
+        return varying_ids[0]
     constants = [index for index in filled if has_constant_device_id(sheet, index)]
     ids += [index for index in filled if has_constant_long_number(sheet, index)]
     constants += [index for index in ids if _is_id_of_only_sensor(sheet, index, key)]

@@ -337,9 +337,9 @@ async def test_upload_in_a_batch_keeps_its_steps_apart_from_the_next_message(mos
 async def test_input_waits_for_a_trigger_on_which_a_rule_depends(monkeypatch):
     monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
     async with running_site(alarms={"high": COPY_RULE}, triggers=triggers(copy=COPY)) as site:
-        for minute, values in enumerate([[4] * 20 + [9] * 5 + [4] * 20, [3] * 45]):
-            await site.post([build_reading(f"s{number}", minute, value) for number, value in enumerate(values)])
-        assert len(await site.list_alarms()) == 5
+        site.scheduler.stop_clock()  # so that the trigger stays behind
+        await site.post([build_reading(f"s{n}", 0, 4) for n in range(150)])  # the rule itself has nothing to do
+        assert site.broker.store.input_order.rules.is_behind()
 
 
 @pytest.mark.parametrize("is_one_upload", [False, True])

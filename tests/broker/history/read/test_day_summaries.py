@@ -87,6 +87,10 @@ def draw_change(rng, step):
             arguments = encode_arguments([rng.sample(KEYS, 2)])
         case _:
             arguments = encode_arguments({"edit": str(step - rng.randint(1, 3)), "removes_added": True})
+    return build_edit(step, kind, arguments)
+
+
+def build_edit(step, kind, arguments):
     edit = Edit(
         history="a", id=str(step), kind=kind, graphs=None, key_column_count=1, has_time=True, arguments=arguments
     )
@@ -137,9 +141,10 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
 def test_range_can_start_within_a_day_that_has_merged_and_unmerged_points(tmp_path):
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
         hours = [hour * DAY_US // 24 for hour in range(24 * 10)]
-        for step, times in (1, hours[:14]), (2, hours[14:]):
-            change = Change(step, [(KEYS[0], time_us, (4, 1.0, None)) for time_us in times])
-            file.append([change], Position(step, step), may_defer=step == 2)
+        (arguments,) = encode_backfill_parts({KEYS[0]: dict.fromkeys(hours[:14], (4, 1.0, None))})
+        file.append([build_edit(1, EditKind.BACKFILL, arguments)], Position(1, 1))
+        live_points = [(KEYS[0], time_us, (4, 1.0, None)) for time_us in hours[14:]]
+        file.append([Change(2, live_points)], Position(2, 2), may_defer=True)
         with closing(connect_for_reading(file.path)) as connection:
             snapshot = HistorySnapshot(SimpleNamespace(file=file), connection, lambda: None, is_complete=True)
             (series,) = snapshot.list_series()

@@ -15,6 +15,7 @@ from triplewire.clients.historic import map_to_quads
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.preview import extract_readings, preview_files
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.sources.partitions import Partitions
 from triplewire.clients.historic.spark.internals import get_hadoop_configuration
 
 LOGS = {
@@ -90,6 +91,7 @@ def test_partitions_keep_their_spelling_and_files_beside_them_are_read(read, tmp
 def test_partition_that_only_resembles_a_date_keeps_its_spelling(read, tmp_path):
     write_reading(tmp_path / "in/room=2024-W05/a.parquet")
     assert read()[0] == ["2024-W05"]
+    assert Partitions(f"{tmp_path}/in", tmp_path.rglob("*.parquet")).types == {"room": "string"}  # as Spark is told
 
 
 def test_partitions_give_times_and_ids_with_leading_zeros(read, tmp_path):
