@@ -224,7 +224,7 @@ def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordLis
         return records
     if records.has_times:
         raise SourceError(
-            f"{file}: each line has a list of records at {format_json_path(records.iterator)}, but a line is one row: "
+            f"{file}: there are lists of records at {format_json_path(records.iterator)}, but a line is one row: "
             "write each record on its own line, or each line into its own file"
         )
     return RecordList((), 0, has_times=False)

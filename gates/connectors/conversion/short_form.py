@@ -77,6 +77,7 @@ class ShortForm:
         self._unseen_names = set(config.values)
         paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
         self.needs_parsed_json_body = any(each.needs_parsed_json_body for each in paths)
+        self._reads_element_name = any(each.text == "$name" for each in paths)
         self.digest = digest_short_form(config, self._base)
         self.iri_templates = [self._sensor.text]
 
@@ -114,12 +115,15 @@ class ShortForm:
 
         A message that also has values in a list is none. A misspelled `each` would otherwise lose those silently.
         """
-        if not self._has_values(context):
+        if self._reads_element_name or not (self._has_values(context) or self._has_own_time(context)):
             return False
         for item in _iter_listed_objects(context.json_document):
             if self._has_values(MessagePathContext(context.message, context.json_document, item)):
                 return False
-        return self._read_report(context).error is None
+        return True
+
+    def _has_own_time(self, context: MessagePathContext) -> bool:
+        return not self._time_path.text.startswith("$") and self._read_report(context).error is None
 
     def _has_values(self, context: MessagePathContext) -> bool:
         return any(finding.name and finding.is_present for finding in self._quantities.find(context))
@@ -206,7 +210,7 @@ class ShortForm:
         return self._binder_with_unit.bind(values)
 
     def _describe_lack_of_values(self, context: MessagePathContext) -> str:
-        reason = f"there is no value {textwrap.shorten(self._quantities.description, 100, placeholder=' ...')}"
+        reason = f"there is no value, or only a placeholder such as n/a, {textwrap.shorten(self._quantities.description, 100, placeholder=' ...')}"
         paths = list(islice(list_paths(context.current_json_element), _MAX_LISTED_PATHS))
         if not paths:
             return reason

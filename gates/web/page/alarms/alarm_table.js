@@ -10,7 +10,7 @@ import { isOpen } from "./alarm_query.js";
 
 const COLUMN_OPTIONS = {
   hiddenColumns: "alarm graph unit missingSince endedAt clearedAt",
-  columnTitles: "value: Value then; seenAt: Seen; seenBy: Seen by",
+  columnTitles: "value: Alarm value; seenAt: Seen; seenBy: Seen by",
 };
 
 /** Table for the results of ALARMS_QUERY. */

@@ -256,6 +256,17 @@ def test_input_for_uploads_also_takes_a_single_report(each):
         assert apply(convert(body, each=each, values=["v"], filters=True))[0] == [["a/v", 1]]
 
 
+@pytest.mark.parametrize("filters", [False, True])
+@pytest.mark.parametrize("each", ["log", "$body"])
+@pytest.mark.parametrize("fault", [{"at": "yesterday"}, {"at": None}, {"id": None}, {"v": "n/a"}, {"v": {}}])
+def test_faulty_single_report_is_treated_as_without_each(fault, each, filters):
+    report = {"id": "a", "at": "2026-01-01T00:00:00Z", "v": 1} | fault
+    (expected,), (actual,) = (
+        convert(report, each=path, time="at", values=["v"], filters=filters).elements for path in ("", each)
+    )
+    assert (actual.outcome, actual.reason) == (expected.outcome, expected.reason)
+
+
 def test_value_of_the_whole_message_hides_neither_its_elements_nor_a_wrong_path():
     upload = {"id": "a", "v": 1, "log": [{"v": 2}], "parts": {"x": {"v": 3}}}
     settings = {"sensor": "$message.id", "values": ["v"]}
