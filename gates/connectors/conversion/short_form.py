@@ -210,7 +210,8 @@ class ShortForm:
         return self._binder_with_unit.bind(values)
 
     def _describe_lack_of_values(self, context: MessagePathContext) -> str:
-        reason = f"there is no value, or only a placeholder such as n/a, {textwrap.shorten(self._quantities.description, 100, placeholder=' ...')}"
+        place = textwrap.shorten(self._quantities.description, 100, placeholder=" ...")
+        reason = f"there is no value, or only one such as n/a, {place}"
         paths = list(islice(list_paths(context.current_json_element), _MAX_LISTED_PATHS))
         if not paths:
             return reason
