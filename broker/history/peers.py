@@ -23,6 +23,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from triplewire.broker.errors import BrokerError, ConfigError
+from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 
@@ -37,7 +38,6 @@ from .reload.catch_up import RecordSource
 from .reload.inspection import check_file
 from .reload.preparation import Preparation
 from .reload.redefinition import Redefinition
-from .writer_definitions import WriterDefinitions
 
 log = logging.getLogger("triplewire.broker.history")
 

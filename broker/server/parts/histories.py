@@ -10,9 +10,9 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import QueryStarter
-from triplewire.broker.history.writer_definitions import WriterDefinitions
 from triplewire.broker.model import Query
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
+from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.replication import history_edits
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.tasks import run_in_worker

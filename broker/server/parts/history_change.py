@@ -19,8 +19,8 @@ from triplewire.broker.history.reload.past_switches import Stage, find_switches,
 from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.history.reload.row_scan import limit_duration
 from triplewire.broker.history.switch import HistorySwitch
-from triplewire.broker.history.writer_definitions import WriterDefinitions
 from triplewire.broker.model.lifecycle import Change, Reason, Transaction
+from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
 
 from .confirmed_ages import AgesInFile

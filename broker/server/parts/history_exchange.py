@@ -10,8 +10,8 @@ import asyncio
 import contextlib
 
 from triplewire.broker.errors import BrokerError, NotFound
-from triplewire.broker.history.writer_definitions import WriterDefinitions
 from triplewire.broker.model.shared_state import StateChanges
+from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.replication.restricted_writes import require_post
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse

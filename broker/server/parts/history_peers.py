@@ -10,7 +10,7 @@ from triplewire.broker.engine.result_stream import call_on_loop
 from triplewire.broker.errors import Overloaded, ShuttingDown
 from triplewire.broker.history.peers import LateSwitch, PeerHistories
 from triplewire.broker.history.recorder import HistoryRecorder
-from triplewire.broker.history.writer_definitions import WriterDefinitions
+from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.runtime.threads import WorkerThreads
 

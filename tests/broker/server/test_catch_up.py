@@ -48,6 +48,7 @@ def build_settings(url, pager, silence="PT5M"):
     del sections["alarms"]["silent"]["for"]
     sensors = sections["inputs"]["sensors"]
     sensors |= {"url": url, "sensor": "id", "time": "time"}
+    del sensors["history"]  # on Kafka, each broker would need a folder for it
     sections["inputs"] = {"sensors": sensors}
     return sections
 
