@@ -70,7 +70,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: 5c5b657c5fe4b64093a412749ed5df12502e07fa # 0.7.0
+          ref: 709579dac029e7273c8497b11fa3f2faa91edcda # 0.8.0
           path: release
       - name: Install the last release
         working-directory: release
