@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
@@ -49,6 +50,7 @@ _T = TypeVar("_T")
 _TSV_MEDIA_TYPE, _CSV_MEDIA_TYPE = "text/tab-separated-values", "text/csv"
 _MAX_PENDING_REQUESTS = 8  # each may hold a body and its points
 _OUTCOME_TIMEOUT_S = 300.0
+_UNBOUNDED = (-math.inf, math.inf)
 
 
 class HistoryEditGate:
@@ -218,7 +220,8 @@ def _remove_out_of_range(values_by_key: dict[str, dict[int, Value]], ranges: Map
     """Remove the numbers that the history's inputs would refuse as live readings, and return their count."""
     count = 0
     for key, values in values_by_key.items():
-        if bounds := ranges.get(key.rpartition("\t")[2]):
+        bounds = ranges.get(key.rpartition("\t")[2], _UNBOUNDED)
+        if bounds != _UNBOUNDED:
             lowest, highest = bounds
             for time_us, (_, number, _) in list(values.items()):
                 if number is not None and (number < lowest or number > highest):
