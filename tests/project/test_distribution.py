@@ -23,7 +23,7 @@ import yaml
 from click.testing import CliRunner
 from packaging.metadata import Metadata
 from paho.mqtt import publish
-from support.checkout import copy_project
+from support.checkout import PROJECT, ROOT, copy_project
 from support.guide import read_blocks
 from support.licences import APART, is_compatible, licence, render_third_party_page, runtime_dependencies
 from support.mounted import mounted_broker
@@ -37,9 +37,7 @@ from triplewire.clients import cli
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[2]
 FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 VERSION = PROJECT["version"]
 SETTINGS = tomllib.loads((ROOT / "conf" / "broker.toml").read_text(encoding="utf-8"))
 

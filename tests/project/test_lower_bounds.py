@@ -5,16 +5,14 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import tomllib
 
 import pytest
 from packaging.requirements import Requirement
-from support.checkout import ROOT, copy_project
+from support.checkout import PROJECT, copy_project
 from support.requirements import program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 EXTRAS = PROJECT["optional-dependencies"]
 TEST_TOOLS = ("hypothesis", "psutil", "pytest", "pytest-asyncio", "pytest-timeout")
 # Old libraries use what their own, newer dependencies have deprecated, so warnings are no errors here.

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-import tomllib
 from importlib.metadata import version
 from itertools import chain
-from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
-from support.checkout import SUPPORTED_PYTHONS
+from support.checkout import PROJECT, ROOT, SUPPORTED_PYTHONS
 
 from triplewire.clients.cli import installed_version
-
-ROOT = Path(__file__).parents[2]
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 
 def test_lock_file_has_every_direct_dependency():
     """CI installs from the lock file."""
     locked = {line.partition("==")[0].lower() for line in (ROOT / "requirements.lock").read_text().splitlines()}
-    requirements = [*PROJECT["project"]["dependencies"], *PROJECT["project"]["optional-dependencies"]["dev"]]
+    requirements = [*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["dev"]]
     names = {w.split("[")[0].split(">")[0].split(";")[0].strip().lower() for w in requirements}
     assert not {name.replace("_", "-") for name in names} - {name.replace("_", "-") for name in locked}
 
@@ -33,7 +28,7 @@ def test_locked_versions_fit_the_bounds(python):
 
     pins = select((ROOT / "requirements.lock").read_text().splitlines())
     versions = {pin.name.lower(): str(pin.specifier).removeprefix("==") for pin in pins}
-    bounds = select(chain(PROJECT["project"]["dependencies"], *PROJECT["project"]["optional-dependencies"].values()))
+    bounds = select(chain(PROJECT["dependencies"], *PROJECT["optional-dependencies"].values()))
     assert not [bound for bound in bounds if bound.name in versions and versions[bound.name] not in bound.specifier]
 
 
