@@ -113,7 +113,7 @@ class ShortForm:
     def is_single_report(self, context: MessagePathContext) -> bool:
         """Return whether a whole message is one report, so that an input with `each` takes it beside its uploads.
 
-        A message that also has values in a list is none. A misspelled `each` would otherwise lose those silently.
+        Return False if the message also has values in a list, which a misspelled `each` would lose silently.
         """
         if self._reads_element_name or not (self._has_values(context) or self._has_own_time(context)):
             return False

@@ -91,7 +91,9 @@ def test_partitions_keep_their_spelling_and_files_beside_them_are_read(read, tmp
 def test_partition_that_only_resembles_a_date_keeps_its_spelling(read, tmp_path):
     write_reading(tmp_path / "in/room=2024-W05/a.parquet")
     assert read()[0] == ["2024-W05"]
-    assert Partitions(f"{tmp_path}/in", tmp_path.rglob("*.parquet")).types == {"room": "string"}  # as Spark is told
+    # Spark casts each partition column to this type.
+    partitions = Partitions(f"{tmp_path}/in", tmp_path.rglob("*.parquet"))
+    assert partitions.types == {"room": "string"}
 
 
 def test_partitions_give_times_and_ids_with_leading_zeros(read, tmp_path):
