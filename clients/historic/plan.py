@@ -22,6 +22,8 @@ from .origins import FileOrigins
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""
 TITLE_FIELD: Final = "$title"
+# The first step of a path into the whole line, if the source has `each`.
+MESSAGE_FIELD: Final = "$message"
 """A column of local CSV files with several tables below each other: the title of the row's table."""
 BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
@@ -271,6 +273,9 @@ class MappingSource:
     the JSONPath of the rows in a JSON document. A table cell whose text is in `nulls` is null; JSON has its
     own null. Any other format, and any format with `options`, is passed to `spark.read`.
 
+    `each` is the JSONPath of a list in a line of JSON Lines. Each element of that list is a row, and so is a line
+    without the list.
+
     A row is mapped if every field in `keep` has one of the values beside it, and no field in `drop` has.
     """
 
@@ -295,10 +300,12 @@ class MappingSource:
     origins: FileOrigins = field(default=FileOrigins(), repr=False, compare=False)
     sheets: tuple[str, ...] = field(default=(), repr=False)  # Names or `*`. The default is the first visible sheet.
     notes: tuple[str, ...] = field(default=(), repr=False, compare=False)  # What unpacking has left out.
+    each: str = field(default="", repr=False)
 
     def __repr__(self) -> str:
-        """Include `sheets` only if they are set, so that other mappings keep their stored hashes."""
-        names = [each.name for each in fields(self) if each.repr or (each.name == "sheets" and self.sheets)]
+        """Include `sheets` and `each` only if they are set, so that other mappings keep their stored hashes."""
+        names = [member.name for member in fields(self) if member.repr]
+        names += [name for name in ("sheets", "each") if getattr(self, name)]
         return f"MappingSource({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
     @property

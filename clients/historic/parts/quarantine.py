@@ -165,12 +165,13 @@ def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
 
 
 def _add_multiline_row_line_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
-    """Add the line number at which each row starts, for files whose rows can span several lines."""
-    preceding = Window.partitionBy(FILE_URI_COLUMN).orderBy(ROW_INDEX_COLUMN).rowsBetween(Window.unboundedPreceding, -1)
+    """Add the line number at which each row starts, for files whose rows can span several lines or share one."""
+    position = (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
+    preceding = Window.partitionBy(FILE_URI_COLUMN).orderBy(*position).rowsBetween(Window.unboundedPreceding, -1)
     starts = lines.select(
         FILE_URI_COLUMN,
-        ROW_INDEX_COLUMN,
+        *position,
         F.coalesce(F.sum(LINES_PER_ROW_COLUMN).over(preceding), F.lit(0)).alias("_before"),
     )
-    joined = rows.join(starts, [FILE_URI_COLUMN, ROW_INDEX_COLUMN], "left")
+    joined = rows.join(starts, [FILE_URI_COLUMN, *position], "left")
     return joined.withColumn("line", F.col("_before") + 1).drop("_before")

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
-from triplewire.clients.historic.plan import FILE_NAME_FIELD
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.csv_layout import make_unique_column_names
 
@@ -19,7 +19,7 @@ _PLAIN_NAME_REGEX: Final = re.compile(r"[\w@-]+")
 _VALUE_NAME_REGEX: Final = re.compile(r"(?i)value|\$\w+")
 _IDENTIFIER_NAME_REGEX: Final = re.compile(r"(?i)id|name")
 UNIT_NAME_REGEX: Final = re.compile(r"(?i)units?(?:_?code)?|uom")
-_WRAPPER_NAMES: Final = ("properties", "attributes", "fields", "data", "payload")
+_WRAPPER_NAMES: Final = ("properties", "attributes", "fields", "data", "payload", MESSAGE_FIELD)
 
 
 def flatten_record(record: Any) -> dict[JsonPathSteps, Any]:
@@ -71,6 +71,8 @@ def _format_step(step: str | int | None) -> str:
 def format_column_name(steps: JsonPathSteps, format_: str) -> str:
     """Return the shortest text by which a mapping names a field in a source of some format."""
     if format_ != "parquet":
+        if steps[0] == MESSAGE_FIELD and steps[1:]:
+            return MESSAGE_FIELD + format_json_path(steps[1:]).removeprefix("$")
         return format_json_path(steps).removeprefix("$.")
     name = str(steps[0])
     return name if len(steps) == 1 and not name.startswith("$") else format_json_path(steps)

@@ -15,7 +15,7 @@ from typing import IO, Any, Final
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.part_files import is_local_path
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, RowRejectionReason
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD, MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import JsonPathSteps, parse_json_path
 from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
@@ -155,7 +155,7 @@ class SourceReader:
             if self._source.format == "json":
                 yield from self._read_json_document(file, text)
                 return
-            for row in self._read_csv(file, text) if self._source.format == "csv" else _read_jsonl(file, text):
+            for row in self._read_csv(file, text) if self._source.format == "csv" else self._read_jsonl(file, text):
                 self._read_bytes = earlier_bytes + count_stored_bytes()
                 yield row
 
@@ -215,6 +215,22 @@ class SourceReader:
             else:
                 yield SourceRow(file, number, record, other_cells | dict(zip(columns, cells, strict=False)))
 
+    def _read_jsonl(self, file: Path, lines: Iterable[str]) -> Iterator[SourceRow]:
+        list_path = parse_json_path(self._source.each) if self._source.each else None
+        for number, line in enumerate(lines, start=1):
+            text = _replace_undecodable(line.strip())
+            if not text:
+                continue
+            value, fault = _parse_json(line)
+            if fault is not None:
+                yield SourceRow(file, number, text, {}, fault)
+            elif list_path is None:
+                yield _build_json_row(file, number, text, value)
+            else:
+                for row_text, record in _split_upload(text, value, list_path):
+                    row = _build_json_row(file, number, row_text, record)
+                    yield replace(row, cells={**row.cells, MESSAGE_FIELD: value})
+
     def _read_json_document(self, file: Path, text: IO[str]) -> Iterator[SourceRow]:
         content = text.read(MAX_JSON_DOCUMENT_CHARS + 1)
         if len(content) > MAX_JSON_DOCUMENT_CHARS:
@@ -250,15 +266,12 @@ def _replace_undecodable(text: str) -> str:
     return _UNDECODABLE_REGEX.sub("\N{REPLACEMENT CHARACTER}", text)
 
 
-def _read_jsonl(file: Path, lines: Iterable[str]) -> Iterator[SourceRow]:
-    for number, line in enumerate(lines, start=1):
-        if text := _replace_undecodable(line.strip()):
-            value, fault = _parse_json(line)
-            yield (
-                _build_json_row(file, number, text, value)
-                if fault is None
-                else SourceRow(file, number, text, {}, fault)
-            )
+def _split_upload(text: str, message: Any, list_path: JsonPathSteps) -> list[tuple[str, Any]]:
+    """Return the text and the value of each element of a message's list, or of the message if it lacks that list."""
+    match select_json_values(message, list_path):
+        case [list(elements)]:
+            return [(_format_json(element, sort_keys=True), element) for element in elements if element is not None]
+    return [(text, message)]
 
 
 def _parse_json(text: str, iterator: JsonPathSteps = ()) -> tuple[Any, RowRejectionReason | None]:

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
 
@@ -69,6 +70,8 @@ def run_mapping_without_spark(
             run.add_source(source)
     folder = LocalFolder(out)
     subfolder = prepare_output_folder(folder, overwrite=settings.part_file_settings.overwrite)
+    # This is Spark's order, also for the rows of an upload, which share a line.
+    run.rejected_rows.sort(key=itemgetter("file", "line", "source", "raw"))
     report = run.build_report()
     if run.rejected_rows:
         write_local_quarantine(to_local_path(quarantine), run.rejected_rows)

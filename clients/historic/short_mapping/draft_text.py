@@ -88,6 +88,10 @@ def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
         lines.append(f"format = {to_toml_string(source.format)}")
     if source.iterator:
         lines.append(mark_guess(f"iterator = {to_toml_string(source.iterator)}", sheet.records.remark))
+    if source.each:
+        lines.append(mark_guess(f"each = {to_toml_string(source.each)}", "this list has records with their own times"))
+    if sheet.upload_fields:
+        lines.append(f"# left out, as they describe a whole upload: {', '.join(map(repr, sheet.upload_fields))}")
     if source.encoding != "UTF-8":
         doubt = "the file is not UTF-8" if source.encoding == "windows-1252" else ""
         lines.append(mark_guess(f"encoding = {to_toml_string(source.encoding)}", doubt))

@@ -198,10 +198,21 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         skip_lines=_parse_skip_lines(table, has_header=header),
         options=_parse_spark_options(table.get_table("options")),
         sheets=table.get_scalars_as_strings("sheet"),
+        each=_parse_each(table, format_),
     )
     keep, drop = (_parse_row_conditions(table.get_table(key), source) for key in ("keep", "drop"))
     table.reject_unknown_keys()
     return replace(source, keep=keep, drop=drop)
+
+
+def _parse_each(table: ConfigTable, format_: str) -> str:
+    each = table.get_string("each")
+    if each and (format_ != "jsonl" or "options" in table):
+        table.add_validation_problem("each", 'needs format = "jsonl" without `options`; a document has an `iterator`')
+    steps = table.parse_or_record_problem("each", partial(parse_json_path, each or "$"), None)
+    if not all(isinstance(step, str) for step in steps or ()):
+        table.add_validation_problem("each", 'must name the list itself, such as "log" or "data.items"')
+    return each
 
 
 def _parse_skip_lines(table: ConfigTable, *, has_header: bool) -> int:

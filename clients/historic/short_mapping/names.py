@@ -26,6 +26,7 @@ from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
+    MESSAGE_FIELD,
     ConstantTerm,
     LookupTableExpression,
     MappingExpression,
@@ -118,7 +119,8 @@ class ResourceIriResolver:
             return SourceFieldReference(name)
         format_ = self.mapping_source.format
         is_path = format_ in ("json", "jsonl") or (format_ == "parquet" and name.startswith(("$.", "$[")))
-        path = parse_json_path(name) if is_path else ()
+        is_in_message = name.startswith((f"{MESSAGE_FIELD}.", f"{MESSAGE_FIELD}["))
+        path = parse_json_path(f"$.{name}" if is_in_message else name) if is_path else ()
         if None in path:
             raise MappingProblem(
                 f"{name!r} matches several values: set the source's iterator to produce one row for each"

@@ -26,7 +26,7 @@ from triplewire.clients.historic.plain.record_fields import (
     label_fields,
 )
 from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
-from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.plan import MESSAGE_FIELD, MappingSource
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
 from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
@@ -34,6 +34,7 @@ from triplewire.clients.historic.sources.unpacked import open_source_file, open_
 from .record_search import RecordList, find_records
 from .roles import is_missing_value_marker
 from .sheet import CsvSample
+from .upload_search import find_upload_path, select_upload_fields
 
 _FIRST_ROWS: Final = 1000
 _MAX_SAMPLED_VALUES: Final = 300_000
@@ -55,6 +56,7 @@ class RecordSample(CsvSample):
         geometry_columns: The columns whose cells are GeoJSON geometries.
         list_fields: The fields that are no columns, because they have lists.
         object_fields: The fields that are not columns, because they have objects more often than plain values.
+        upload_fields: The numbers that are not columns, because an upload has them beside its list.
     """
 
     source: MappingSource
@@ -64,6 +66,7 @@ class RecordSample(CsvSample):
     geometry_columns: tuple[int, ...] = ()
     list_fields: tuple[str, ...] = ()
     object_fields: tuple[str, ...] = ()
+    upload_fields: tuple[str, ...] = ()
 
     @property
     def value_member_columns(self) -> tuple[int, ...]:
@@ -97,6 +100,9 @@ class RecordSample(CsvSample):
             if name in self.object_fields:
                 raise SourceError(f"{name!r} is an object in most records: name one of its members")
         path_names = tuple(format_column_name(path, self.source.format) for path in self.paths)
+        # A user need not know that a field of an upload is outside its list.
+        aliases = {name.removeprefix(f"{MESSAGE_FIELD}."): name for name in path_names}
+        names = [name if name in path_names else aliases.get(name, name) for name in names]
         return CsvSample(self.delimiter, self.encoding, path_names).find_columns(names)
 
     def scan_rows(self) -> Iterator[tuple[str, ...]]:
@@ -127,7 +133,9 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
     metadata: tuple[tuple[str, str], ...] = ()
     if source.format != "parquet":
         documents, encoding = _read_first_documents(files, source.format)
-        records = _choose_records(documents, source.format, files[0])
+        records = _choose_records(documents[:_MAX_SEARCHED_LINES], source.format, files[0])
+        if source.format == "jsonl" and (list_path := find_upload_path(documents)) is not None:
+            source = replace(source, each=format_json_path(list_path).removeprefix("$."))
         iterator = format_json_path(records.iterator) if source.format == "json" else ""
         source = replace(source, iterator=iterator, encoding=encoding)
         if records.iterator and isinstance(documents[0], dict):
@@ -148,6 +156,9 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
             with closing(_read_fields(reader, file)) as later_rows:
                 rows += [fields for _, fields in islice(later_rows, _FIRST_ROWS)]
             row_files.add(file)
+    upload_paths: list[JsonPathSteps] = []
+    if source.each:
+        rows, upload_paths = select_upload_fields(rows)
     sheet = _build_table(rows, source, records, files[0])
     # A file with a single record is one message of a sensor, so its name is not the sensor's.
     has_file_for_each_sensor = len(row_files) < len(rows)
@@ -156,6 +167,7 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
         files=tuple(files if has_file_for_each_sensor else files[:1]),
         covers_whole_file=value_count < _MAX_SAMPLED_VALUES,
         metadata_above_header=metadata,
+        upload_fields=tuple(format_column_name(path, source.format) for path in upload_paths),
     )
 
 
@@ -175,7 +187,7 @@ def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any
     for file in files[:_MAX_SEARCHED_FILES]:
         text, encoding = _read_text(file, format_)
         encodings.append(encoding)
-        for part in re.split(r"[\r\n]+", text)[:_MAX_SEARCHED_LINES] if format_ == "jsonl" else [text]:
+        for part in re.split(r"[\r\n]+", text) if format_ == "jsonl" else [text]:
             try:
                 documents.append(parse_json(part))
             except json.JSONDecodeError as error:
@@ -222,11 +234,6 @@ def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordLis
         raise SourceError(f"{file}: {records.obstacle}")
     if format_ == "json" or not records.iterator:
         return records
-    if records.has_times:
-        raise SourceError(
-            f"{file}: there are lists of records at {format_json_path(records.iterator)}, but a line is one row: "
-            "write each record on its own line, or each line into its own file"
-        )
     return RecordList((), 0, has_times=False)
 
 

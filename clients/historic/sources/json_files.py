@@ -19,11 +19,14 @@ from triplewire.clients.historic.references import parse_json_path
 
 from .charsets import UTF_8, decode_bytes, validate_source_charset
 from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
+from .positions import select_with_positions
 from .saved_pages import describe_missing_pages, has_next_page
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
     FILE_URI_COLUMN,
     JSON_END_MARKER,
+    LINES_PER_ROW_COLUMN,
+    MESSAGE_COLUMN,
     PARSE_ERROR_COLUMN,
     PARSED_ROW_COLUMN,
     RAW_TEXT_COLUMN,
@@ -37,13 +40,14 @@ from .table import (
     strip_json_end_marker,
 )
 
+_POSITION_COLUMNS: Final = (FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
 _BOM: Final = "\ufeff"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 _MAX_SAVED_PAGES_BYTES: Final = 32 << 20  # the driver reads them once more
 
 
 def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceTable:
-    """Read JSON Lines files, with one row for each non-empty line.
+    """Read JSON Lines files, with one row for each non-empty line, or for each element of its list `source.each`.
 
     Raises:
         SourceError: There are no files.
@@ -53,45 +57,74 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
     value = F.col("value")
     if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
         value = decode_bytes(value.cast("binary"), charset)
-    frame = read_text_lines(spark, files, value.alias("value"))
+    list_path = path_steps_before_wildcard(parse_json_path(source.each or "$"))
+    if source.each:
+        # The rows are numbered after the split, because each needs its own position.
+        scan = spark.read.text(to_spark_reader_paths(files)).select(value.alias("value"), "_metadata")
+        elements = _split_uploads(_parse_json_lines(scan), list_path)
+        rows = select_with_positions(elements, *(F.col(name) for name in elements.columns if name != "_metadata"))
+        locations = rows.select(*_POSITION_COLUMNS, LINES_PER_ROW_COLUMN)
+    else:
+        rows = _parse_json_lines(read_text_lines(spark, files, value.alias("value")))
+        locations = rows.select(*_POSITION_COLUMNS)
+    is_row = F.btrim(F.col(RAW_TEXT_COLUMN)) != ""
 
     def sample_rows(fraction: float) -> DataFrame | None:
         lines = sample_lines(spark, files, fraction, charset)
-        return None if lines is None else _parse_json_lines(lines)
+        if lines is None:
+            return None
+        sample = _parse_json_lines(lines)
+        return (_split_uploads(sample, list_path) if source.each else sample).where(is_row)
 
     size = estimate_total_bytes(spark, files)
-    return SourceTable(
-        source,
-        _parse_json_lines(frame),
-        frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
-        estimated_bytes=size,
-        read_sample=sample_rows,
-    )
+    return SourceTable(source, rows.where(is_row), locations, estimated_bytes=size, read_sample=sample_rows)
 
 
 def _parse_json_lines(lines: DataFrame) -> DataFrame:
-    """Parse the column `value` of each line into a row."""
+    """Replace the column `value` of each line with the parsed row, its text and its fault."""
     value = F.col("value")
-    frame = lines.select(
-        parse_json_with_end_marker(value).alias("_wrapped"),
-        FILE_URI_COLUMN,
-        FILE_SPLIT_OFFSET_COLUMN,
-        ROW_INDEX_COLUMN,
-        F.make_valid_utf8(value).alias(RAW_TEXT_COLUMN),
-        F.is_valid_utf8(value).alias("_valid"),
-    )
+    frame = lines.withColumn("_wrapped", parse_json_with_end_marker(value))
     frame = frame.withColumn(PARSED_ROW_COLUMN, strip_json_end_marker(F.col("_wrapped")))
-    fault = F.when(~F.col("_valid"), RowRejectionReason.BAD_ENCODING.value).when(
+    fault = F.when(~F.is_valid_utf8(value), RowRejectionReason.BAD_ENCODING.value).when(
         F.col(PARSED_ROW_COLUMN).isNull(), RowRejectionReason.BAD_LINE.value
     )
-    return frame.where(F.btrim(F.col(RAW_TEXT_COLUMN)) != "").select(
-        PARSED_ROW_COLUMN,
-        FILE_URI_COLUMN,
-        FILE_SPLIT_OFFSET_COLUMN,
-        ROW_INDEX_COLUMN,
-        RAW_TEXT_COLUMN,
-        fault.alias(PARSE_ERROR_COLUMN),
+    frame = frame.withColumns({RAW_TEXT_COLUMN: F.make_valid_utf8(value), PARSE_ERROR_COLUMN: fault})
+    return frame.drop("value", "_wrapped")
+
+
+def _split_uploads(lines: DataFrame, list_path: tuple[str | int, ...]) -> DataFrame:
+    """Replace each parsed line that has a list with its elements. An empty list leaves one row without a text."""
+    line = F.col(PARSED_ROW_COLUMN)
+    elements = F.filter(get_json_at_path(line, list_path, "array<variant>"), lambda item: ~F.is_variant_null(item))
+    frame = lines.withColumn("_elements", F.when(F.col(PARSE_ERROR_COLUMN).isNull(), elements))
+    is_single = F.col("_elements").isNull()
+    # Spark copies these columns for each element, so none may contain the list.
+    frame = frame.withColumns(
+        {
+            MESSAGE_COLUMN: F.when(is_single, line).otherwise(_remove_member(line, list_path)),
+            RAW_TEXT_COLUMN: F.when(is_single, F.col(RAW_TEXT_COLUMN)),
+            "_elements": F.coalesce("_elements", F.array(line)),
+            "_last": F.array_size("_elements") - 1,
+        }
     )
+    frame = frame.drop(PARSED_ROW_COLUMN).select("*", F.posexplode_outer("_elements").alias("_at", PARSED_ROW_COLUMN))
+    return frame.withColumns(
+        {
+            RAW_TEXT_COLUMN: F.coalesce(RAW_TEXT_COLUMN, F.to_json(PARSED_ROW_COLUMN)),
+            LINES_PER_ROW_COLUMN: F.when(F.col("_at") < F.col("_last"), 0).otherwise(1),
+        }
+    ).drop("_elements", "_last", "_at")
+
+
+def _remove_member(value: Column, path: tuple[str | int, ...]) -> Column:
+    """Return a JSON value with null in place of the member at a path."""
+    if not path:
+        return F.lit(None).cast("variant")
+    members = F.transform_values(
+        F.try_variant_get(value, "$", "map<string,variant>"),
+        lambda name, member: F.when(name == path[0], _remove_member(member, path[1:])).otherwise(member),
+    )
+    return F.to_variant_object(members)
 
 
 def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
@@ -145,7 +178,7 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     return SourceTable(
         source,
         rows,
-        rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
+        rows.select(*_POSITION_COLUMNS),
         estimated_bytes=size,
         report_notes=(describe_missing_pages(display_path(files[-1])),) if lacks_pages else (),
     )

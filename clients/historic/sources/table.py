@@ -16,7 +16,7 @@ from pyspark.sql import types as T
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.origins import FileOrigins, format_file_uri
 from triplewire.clients.historic.part_files import is_local_path
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD, MappingSource, SourceFieldReference
 
 from .missing import build_missing_value_pattern, parse_finite_number
 from .unpacked import SUFFIXES_READ_BY_SPARK
@@ -28,6 +28,7 @@ ROW_INDEX_COLUMN: Final = "place"
 RAW_TEXT_COLUMN: Final = "raw"
 PARSE_ERROR_COLUMN: Final = "fault"
 LINES_PER_ROW_COLUMN: Final = "height"
+MESSAGE_COLUMN: Final = "message"
 
 _MAX_COLUMNS_IN_ERROR_MESSAGE: Final = 30
 _FILE_SUFFIX_PATTERN: Final = rf"\.[^.]*(?:{'|'.join(map(re.escape, SUFFIXES_READ_BY_SPARK))})?\z"
@@ -47,10 +48,11 @@ class SourceTable:
       them to line numbers for the few rows that need one.
     - `raw`: the row's text.
     - `fault`: the reason why the text is not a valid row, or null.
+    - `message`, if the source has `each`: the JSON value of the row's line, without the list.
 
     Attributes:
         line_locations: The location of everything that counts for line numbers. For text files, this includes lines
-            that are not rows. A column `height` gives the number of lines of a multiline row.
+            that are not rows. A column `height` gives the number of lines that end in a row.
         estimated_bytes: Approximate uncompressed size of the source.
         read_sample: Function that reads a fraction of the rows cheaply, or returns None if it cannot.
         report_notes: Remarks for the report.
@@ -133,7 +135,10 @@ class SourceTable:
         type_: T.DataType
         if isinstance(row_type, T.VariantType):
             steps = path_steps_before_wildcard(reference.json_path_steps or (reference.name,))
-            cell = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant")
+            if self.mapping_source.each and steps[:1] == (MESSAGE_FIELD,):
+                cell = get_json_at_path(F.col(MESSAGE_COLUMN), steps[1:], "variant")
+            else:
+                cell = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant")
             type_ = row_type
         else:
             cell, type_ = self._resolve_field_in_struct_row(row_type, reference)

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from itertools import groupby
 from random import Random
 
 import pandas as pd
@@ -167,3 +168,31 @@ def test_repeated_values_of_lists_are_not_multiplied(tmp_path):
 
 def test_repeated_values_of_lists_give_the_same_result(spark, tmp_path):
     assert_same_results(spark, write_repeated_list_values(tmp_path), tmp_path, 1)
+
+
+def pack_into_uploads(rows, rng):
+    """Yield lines in which most consecutive rows of a station are an upload."""
+    for (station, is_upload), group in groupby(rows, lambda row: (row["station"], rng.random() < 0.8)):
+        if is_upload:
+            log = [row | {"station": "ignored"} for row in group]
+            yield json.dumps({"station": station, "data": {"log": [*log, None]}})
+        else:
+            yield from map(json.dumps, group)
+        yield rng.choice(["", '{"data": {"log": []}}', '{"data": {"log": [{'])
+
+
+@pytest.mark.parametrize(("seed", "split_bytes"), [(1, 900), (2, 1 << 20)])
+def test_uploads_give_the_same_result_as_single_rows(spark, choose_partitions, tmp_path, seed, split_bytes):
+    rng = Random(seed)
+    rows = list(generate_rows(rng))
+    path = tmp_path / "mapping.toml"
+    path.write_text(MAPPING % 'format = "jsonl"', encoding="utf-8")
+    (tmp_path / "data").write_text("\n".join(map(json.dumps, rows)))
+    flat_report = run_mapping_without_spark(read_mapping(path), {}, str(tmp_path / "flat"))
+
+    mapping = MAPPING.replace('"station"', '"$message.station"') % 'format = "jsonl", each = "data.log"'
+    path.write_text(mapping, encoding="utf-8")
+    (tmp_path / "data").write_text("\n".join(pack_into_uploads(rows, rng)))
+    choose_partitions(split_bytes)
+    report = assert_same_results(spark, read_mapping(path), tmp_path, 3)
+    assert read_result(tmp_path / "plain", report)["lines"] == read_result(tmp_path / "flat", flat_report)["lines"]

@@ -157,7 +157,6 @@ def test_corrections_name_fields_by_their_paths(tmp_path):
         ("a.json", json.dumps({"now": ROWS[0], "hourly": {"time": [T1, T2], "v": [1, 2]}}), r"\$\.hourly .*parallel"),
         ("a.json", json.dumps({"time": {"0": S1, "1": S2}, "v": {"0": 1, "1": 2}}), "parallel"),
         ("a.json", json.dumps({"at": T1, "n": 2, "series": {T1: {"v": 1}, T2: {"v": 2}}}), r"\$\.series .*names"),
-        ("a.jsonl", f"{json.dumps({'rows': ROWS})}\n" * 2, r"\$\.rows\[\*\]"),
         ("a.json", '[{"time": 1},\n]', "line [12].*comma"),
         ("a.json", '[{"time": 1, "time": 2}]', "'time' twice"),
         ("a.json", "[]", "no records"),

@@ -1,0 +1,95 @@
+"""Recognizes the lines of JSON Lines that are *uploads*: messages with a list of records of different times.
+
+A list with times need not be an upload. A LoRaWAN message lists the gateways that received it, each with a time.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any, Final
+
+from triplewire.clients.historic.plain.record_fields import flatten_record, format_cell, label_fields
+from triplewire.clients.historic.plan import MESSAGE_FIELD
+from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.sources.missing import parse_finite_number
+
+from .drafted_times import list_time_candidates
+from .sheet import CsvSample
+
+Fields = dict[JsonPathSteps, Any]
+
+_MAX_INSPECTED_RECORDS: Final = 200
+_ID_NAME_REGEX: Final = re.compile(r"(?i).*(?:id|eui|serial|station|sensor|device|meter|node)")
+_FRACTION_REGEX: Final = re.compile(r"(?<=:\d\d)\.\d+")
+
+
+def find_upload_path(messages: Sequence[Any]) -> JsonPathSteps | None:
+    """Return the path of the list that the uploads among some messages have, or None if there are no uploads."""
+    uploads_by_path: dict[JsonPathSteps, list[Fields]] = defaultdict(list)
+    for message in messages:
+        fields: Fields = flatten_record(message) if isinstance(message, dict) else {(): message}
+        for path, value in fields.items():
+            if isinstance(value, list) and value and isinstance(value[0], dict | list):
+                uploads_by_path[path].append(fields)
+    record_counts = {
+        path: sum(len(fields[path]) for fields in uploads)
+        for path, uploads in uploads_by_path.items()
+        if _are_uploads(uploads[:_MAX_INSPECTED_RECORDS], path)
+    }
+    return max(record_counts, key=record_counts.__getitem__, default=None)
+
+
+def _are_uploads(messages: Sequence[Fields], path: JsonPathSteps) -> bool:
+    lists = [[flatten_record(item) for item in message[path] if isinstance(item, dict | list)] for message in messages]
+    time_paths = _find_time_paths([record for records in lists for record in records])
+    if not time_paths:
+        return False
+    if not _find_time_paths(messages):
+        return True
+    long_lists = [records for records in lists if len(records) > 1]
+    return 2 * sum(_count_seconds(records, time_paths) > 1 for records in long_lists) > len(long_lists)
+
+
+def _count_seconds(records: Sequence[Fields], time_paths: Sequence[JsonPathSteps]) -> int:
+    times = {tuple(format_cell(record.get(path)) for path in time_paths) for record in records}
+    return len({_FRACTION_REGEX.sub("", " ".join(cells)) for cells in times if all(cells)})
+
+
+def _find_time_paths(records: Sequence[Fields]) -> list[JsonPathSteps]:
+    records = records[:_MAX_INSPECTED_RECORDS]
+    paths = list(dict.fromkeys(path for record in records for path, value in record.items() if format_cell(value)))
+    if not paths:
+        return []
+    cells = tuple(tuple(format_cell(record.get(path)) for path in paths) for record in records)
+    candidates = list_time_candidates(CsvSample(",", "utf-8", label_fields(paths), first_data_rows=cells))
+    return [paths[index] for candidate in candidates for index in candidate.indexes]
+
+
+def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[JsonPathSteps]]:
+    """Return the rows of a source with `each` without the fields that would mislead a draft, and the omitted numbers.
+
+    Of an upload's own fields, only those that can name the sensor remain. Its time and its other numbers describe the
+    transmission, and not the moments in its list. A single message has each field twice, and keeps one.
+    """
+    upload_rows = [row for row in rows if not _is_single_message(row)]
+    envelopes = [{path: value for path, value in row.items() if path[0] == MESSAGE_FIELD} for row in upload_rows]
+    time_paths = _find_time_paths(envelopes)
+    examples = {path: value for fields in envelopes for path, value in fields.items() if format_cell(value)}
+    name_paths = {path for path, value in examples.items() if path not in time_paths and _may_be_name(path, value)}
+    repeated_paths = {path[1:] for path in name_paths}.difference(*upload_rows)
+
+    def is_selected(path: JsonPathSteps) -> bool:
+        return path in name_paths if path[0] == MESSAGE_FIELD else path not in repeated_paths
+
+    selected_rows = [{path: value for path, value in row.items() if is_selected(path)} for row in rows]
+    return selected_rows, [path for path in examples if path not in name_paths and path not in time_paths]
+
+
+def _is_single_message(row: Fields) -> bool:
+    return all(path[0] == MESSAGE_FIELD or row.get((MESSAGE_FIELD, *path)) == value for path, value in row.items())
+
+
+def _may_be_name(path: JsonPathSteps, value: Any) -> bool:
+    return _ID_NAME_REGEX.fullmatch(str(path[-1])) is not None or parse_finite_number(format_cell(value)) is None
