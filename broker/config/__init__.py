@@ -47,7 +47,7 @@ from .sections import (
     TracingConfig,
     WebSocketConfig,
 )
-from .short_form import add_input_histories
+from .short_form import add_input_histories, add_input_prefixes
 from .sources import (
     merge_settings_sources,
     parse_setting_override,
@@ -147,7 +147,7 @@ def read_settings(
         layers.append(read_settings_from_file(path))
     layers.append(read_settings_from_environment(os.environ if environment is None else environment))
     layers.extend(parse_setting_override(override) for override in overrides)
-    return merge_settings_sources(layers)
+    return add_input_prefixes(merge_settings_sources(layers))
 
 
 def _build_config(table: dict[str, Any], path: Path | None) -> Config:

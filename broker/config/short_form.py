@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
+from typing import Any
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.namespaces import HISTORY
 
 from .connectors import SHORT_FORM_FIELDS, InputConfig
 from .history import HistoryConfig
@@ -18,6 +20,7 @@ from .sections import Config
 HISTORY_KEY = ("sensor", "property")
 
 _DEFAULT_BASE = "http://example.org/"
+_FIXED_PREFIXES = {"gsp": "http://www.opengis.net/ont/geosparql#", "h": HISTORY, "tw": "urn:triplewire:"}
 _LONG_FORM_SETTINGS = ("update", "jsap", "id", "bindings", "types", "newest_by", "before", "must_change")
 _HISTORY_QUERY = (
     "SELECT ?sensor ?property ?value ?time "
@@ -29,6 +32,37 @@ _HISTORY_QUERY = (
 def get_base(input_: InputConfig, config: Config) -> str:
     """Return the IRI with which an input's sensors, properties and vocabulary start."""
     return input_.base or config.sparql.prefixes.get("ex", _DEFAULT_BASE)
+
+
+def add_input_prefixes(table: dict[str, Any]) -> dict[str, Any]:
+    """Return unvalidated settings with the prefixes for sensors, if an input takes its base from the prefix `ex`.
+
+    A declared prefix takes precedence. An invalid input counts too, so that its mistake does not also make each query
+    with these prefixes invalid.
+    """
+    inputs = table.get("inputs")
+    sparql = table.get("sparql", {})
+    if not isinstance(inputs, dict) or not isinstance(sparql, dict):
+        return table
+    declared = sparql.get("prefixes", {})
+    if not isinstance(declared, dict) or not any(map(_takes_base_from_prefix, inputs.values())):
+        return table
+    base = declared.get("ex", _DEFAULT_BASE)
+    prefixes = {"ex": base, "sensor": f"{base}sensor/", **_FIXED_PREFIXES, **declared}
+    return table | {"sparql": sparql | {"prefixes": prefixes}}
+
+
+def _takes_base_from_prefix(section: object) -> bool:
+    return (
+        isinstance(section, dict) and bool(section.get("sensor") or section.get("values")) and not section.get("base")
+    )
+
+
+def check_bases_are_kept(in_force: Config, loaded: Config) -> None:
+    """Raise `InvalidSetting` if a reload would leave an input at its old base, and move its history to a new one."""
+    for name, input_ in loaded.inputs.items():
+        if input_.history and get_base(input_, in_force) != get_base(input_, loaded):
+            raise InvalidSetting("sparql.prefixes.ex", f"is the base of inputs.{name}, so a change needs a restart")
 
 
 def add_input_histories(config: Config) -> Config:

@@ -19,6 +19,7 @@ from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.graph_settings import list_names_read_at_start
 from triplewire.broker.config.locations import locate_invalid_setting
 from triplewire.broker.config.problems import list_problems
+from triplewire.broker.config.short_form import check_bases_are_kept
 from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
 from triplewire.broker.model import Query
 from triplewire.broker.model.lifecycle import Reason, Status
@@ -155,6 +156,7 @@ class SettingsReloader:
             if report.needs_restart:
                 check_settings(loaded)  # the next start must succeed too
                 check_config(config)
+                check_bases_are_kept(config, loaded)
             settings = check_settings(config)
         queries = _load_stream_queries(config)
         report.needs_restart += [name for name, query in queries.items() if query != self._stream_queries[name]]

@@ -81,7 +81,7 @@ def test_rule_never_sees_half_a_message(reloadable):
 def test_rule_of_the_manual_reports_devices_that_are_silent_or_were_never_heard(reloadable):
     guide = read_settings("use/alarms.md")
     rule = guide["alarms"]["silent"] | {"for": "1s"}
-    broker = reloadable(sparql=guide["sparql"], inputs={"a": INPUT}, alarms={"silent": rule})
+    broker = reloadable(inputs={"a": INPUT}, alarms={"silent": rule})
     now = (datetime.now(UTC) - START) / timedelta(minutes=1)
     post(broker, build_report(0, "silent", t=1), build_report(0, "working", t=1), build_report(now, "working", h=1))
     for name in ("working", "unheard"):
@@ -103,11 +103,19 @@ def test_reload_asks_before_it_moves_the_sensors(reloadable):
     broker.reload(inputs={"a": INPUT})
     broker.reload(inputs={"a": INPUT | {"sensor": "{id}"}})
     assert "x-{id}" in broker.refuse(inputs={"a": INPUT | {"sensor": "x-{id}"}})
-    moved = {"inputs": {"a": INPUT | {"sensor": "{id}"}}, "sparql": {"prefixes": {"ex": "urn:x:"}}}
+    moved = {"inputs": {"a": INPUT | {"sensor": "{id}", "base": "urn:x:"}}}
     assert "urn:x:sensor/" in broker.refuse(**moved)
     broker.reload("--yes", **moved)
     post(broker, build_report(0, t=1))
-    assert select(broker, "SELECT ?s { ?s ex:reading [] }") == [("urn:x:sensor/a",)]
+    assert select(broker, "SELECT ?s { ?s <urn:x:reading> [] }") == [("urn:x:sensor/a",)]
+
+
+@pytest.mark.quick
+def test_reload_does_not_move_a_history_away_from_its_input(reloadable, data):
+    broker = reloadable(*data, inputs={"a": RECORDED})
+    broker.refuse("--yes", inputs={"a": RECORDED}, sparql={"prefixes": {"ex": "urn:x:"}})
+    post(broker, build_report(0, t=1))
+    assert read_values(broker, "readings") == [("sensor/a", "t", "1")]
 
 
 @pytest.mark.parametrize("key", [["room"], ["room", "kind"]])
