@@ -73,6 +73,7 @@ class Backfill:
             not before their key's present value.
         edits: The IDs for `undo` of the requests that stored points, oldest first.
         out_of_range: The number of points that were not stored, because they are outside the `range` of the inputs.
+        unchanged: How many of the stored points the history already had, with the same value.
     """
 
     stored: int = 0
@@ -80,7 +81,9 @@ class Backfill:
     expired: int = 0
     skipped: int = 0
     edits: tuple[str, ...] = ()
-    out_of_range: int = field(default=0, repr=False)  # so that programs print the same as with earlier releases
+    # Programs must print and compare the same as with earlier releases.
+    out_of_range: int = field(default=0, repr=False)
+    unchanged: int = field(default=0, repr=False, compare=False)
 
     def __add__(self, other: Backfill) -> Backfill:
         return Backfill(
@@ -90,6 +93,7 @@ class Backfill:
             self.skipped + other.skipped,
             self.edits + other.edits,
             self.out_of_range + other.out_of_range,
+            self.unchanged + other.unchanged,
         )
 
     def describe_omissions(self) -> list[str]:
@@ -210,5 +214,11 @@ def _decode_edit(member: Any) -> HistoryEdit:
 def _decode_backfill(reply: Any) -> Backfill:
     edits = (reply["edit"],) if reply["stored"] else ()
     return Backfill(
-        reply["stored"], reply["replaced"], reply["expired"], reply["skipped"], edits, reply.get("out_of_range", 0)
+        reply["stored"],
+        reply["replaced"],
+        reply["expired"],
+        reply["skipped"],
+        edits,
+        reply.get("out_of_range", 0),
+        reply.get("unchanged", 0),
     )

@@ -194,8 +194,11 @@ class Editing:
                 replaced_count, new_points = self._replace_points(number, series, points)
                 counts["replaced"] += replaced_count
                 added_points.append((key, new_points))
+        added_count = sum(len(points) for _, points in added_points)
+        if unchanged_count := counts["stored"] - counts["replaced"] - added_count:
+            counts["unchanged"] = unchanged_count
         texts = [edit.arguments]
-        if sum(len(points) for _, points in added_points) < counts["stored"] + counts["skipped"]:
+        if added_count < counts["stored"] + counts["skipped"]:
             values_by_key = {key: {point[0]: point[1:] for point in points} for key, points in added_points}
             texts = list(encode_backfill_parts(values_by_key))
         rows = [(edit.id, zlib.compress(text.encode(), level=1)) for text in texts]

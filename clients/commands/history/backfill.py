@@ -119,6 +119,8 @@ class HistoryDestination:
         result = uploader.result
         resumed = f"; {uploader.previous_line_count:,} were sent before" if uploader.previous_line_count else ""
         lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s{resumed}"]
+        if result.unchanged:
+            lines.append(f"{result.unchanged:,} of them were already in the history")
         if result.replaced:
             options = " ".join(f"--undo {edit}" for edit in reversed(result.edits))
             if len(result.edits) > _MAX_PRINTED_EDITS:

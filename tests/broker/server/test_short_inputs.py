@@ -172,3 +172,5 @@ def test_backfill_leaves_out_what_all_inputs_would_refuse(reloadable, data, tmp_
     points = read_values(broker, "readings")
     assert [float(value) for _, name, value in points if name == "t"] == [0, 40]
     assert len(points) == 7
+    (tmp_path / "past.csv").write_text("".join(["sensor,time,t,h\n", *rows, "a,2024-02-01T00:00:00Z,1,1\n"]))
+    assert "\n6 of them" in run(backfill)  # the points that the history already had
