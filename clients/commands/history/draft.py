@@ -59,6 +59,7 @@ class _LocalSample(click.Path):
     type=click.Path(dir_okay=False, path_type=Path),
     help="Write the mapping to this file, and show the first readings.",
 )
+@click.option("--force", is_flag=True, help="Replace the file of --out if it exists.")
 @click.option(
     "--as",
     "kind",
@@ -123,6 +124,7 @@ def draft(
     kept_columns: tuple[str, ...],
     sheets: tuple[str, ...],
     spark: SparkOptions,
+    force: bool = False,
 ) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 
@@ -133,8 +135,8 @@ def draft(
     states them. If it asks any of these questions, it first asks for the time column. Without a terminal, it guesses.
     Check the lines that are marked as guesses. In JSON, a column is named by its path, such as latest.value.
 
-    The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
-    readings, as `triplewire import --dry-run` does.
+    The mapping is printed, or written to --out. With --out, the command then shows the first readings, as
+    `triplewire import --dry-run` does.
     """
     if sensor is not None and (sensor_columns or kind == "register" or not sensor.strip()):
         raise click.UsageError("--sensor takes a name, and cannot be combined with --sensor-column or --as register")
@@ -148,7 +150,10 @@ def draft(
     if (time_columns or time_format) and kind == "register":
         raise click.UsageError("--time-column and --time-format cannot be combined with --as register")
     if out is not None and out.exists():
-        raise click.ClickException(f"{out} already exists: name a new file")
+        if file.exists() and out.samefile(file):
+            raise click.ClickException(f"{out} already exists, and has the data: name a new file")
+        if not force:
+            raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
     corrections = DraftCorrections(
         kind="readings" if sensor or sensor_per_column or time_columns or time_format else kind or "",
         time_columns=time_columns,
@@ -177,8 +182,7 @@ def _print_draft(drafted: Draft, file: Path) -> None:
 
 
 def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> None:
-    with out.open("x", encoding="utf-8") as mapping_file:
-        mapping_file.write(drafted.text)
+    out.write_text(drafted.text, encoding="utf-8")
     failure = _describe_failure(drafted)
     if isinstance(drafted, MappingDraft) and drafted.key.times is None:
         raise click.ClickException(f"the draft in {out} is incomplete: {failure}")

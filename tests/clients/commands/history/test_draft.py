@@ -234,3 +234,15 @@ def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewher
         assert cli.run(["import", *arguments]) == 0  # This run reuses the parts.
         assert client.ask("ASK { ?s ?p ?o }")
     assert capsys.readouterr().err.count("WARNING") == 1
+
+
+def test_force_replaces_a_mapping_but_never_the_data(tmp_path):
+    data, mapping = tmp_path / "a.csv", tmp_path / "a.toml"
+    data.write_text("sensor,time,level\na,2024-05-14T10:00:00Z,1.5\n")
+    mapping.write_text("edited")
+    command = ["import", "draft", str(data), "--out"]
+    assert cli.run([*command, str(data), "--force"]) == 1
+    assert cli.run([*command, str(mapping)]) == 1
+    assert mapping.read_text() == "edited"
+    assert cli.run([*command, str(mapping), "--force"]) == 0
+    assert 'value = "level"' in mapping.read_text()
