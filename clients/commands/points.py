@@ -150,6 +150,7 @@ def points(
         try:
             expander = KeyExpander(client, name)
             selection["key"] = expander.expand_keys(selection["key"])
+            expander.warn_of_unknown_keys(selection["key"])
             if action is not None:
                 edit = replace(edit, rename_to=expander.expand_new_keys(edit.rename_to, selection["key"]))
                 edit.apply(client.edit_history(name), name, _resolve_relative_times(selection))

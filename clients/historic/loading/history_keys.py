@@ -34,21 +34,21 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
         return None
     # Usually the history has the backfill's first key. Then the other keys of both need not be read.
     first_term = first_key.partition(b"\t")[0].decode()
-    if first_term.startswith("<") and first_key in _read_keys(client, history_name, first_term[1:-1]):
+    if first_term.startswith("<") and first_key in read_keys(client, history_name, first_term[1:-1]):
         return None
-    history_keys = _read_keys(client, history_name)
+    history_keys = read_keys(client, history_name)
     history_example = next(history_keys, None)
     if history_example is None or not {first_key, *keys}.isdisjoint(chain([history_example], history_keys)):
         return None
     return KeyExamples(_format_key(first_key), _format_key(history_example))
 
 
-def _read_keys(client: SparqlClient, history_name: str, first_iri: str | None = None) -> Iterator[bytes]:
-    """Yield all keys of a history, or those that start with an IRI."""
+def read_keys(client: SparqlClient, history_name: str, key: object = None) -> Iterator[bytes]:
+    """Yield all keys of a history, or those that `key` selects as in `SparqlClient.points`."""
     pages = client.download_points(
         history_name,
         TSV_RESULTS_FORMAT.media_type,
-        key=first_iri,
+        key=key,
         last=1,
         end=_END_OF_TIME,
         on_missing=lambda _: None,

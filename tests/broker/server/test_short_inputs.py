@@ -174,3 +174,22 @@ def test_backfill_leaves_out_what_all_inputs_would_refuse(reloadable, data, tmp_
     assert len(points) == 7
     (tmp_path / "past.csv").write_text("".join(["sensor,time,t,h\n", *rows, "a,2024-02-01T00:00:00Z,1,1\n"]))
     assert "\n6 of them" in run(backfill)  # the points that the history already had
+
+
+@pytest.mark.quick
+def test_points_takes_keys_as_people_write_them_and_warns_of_unknown_ones(reloadable, data, capsys):
+    def run(*keys):
+        assert (
+            cli.run(["points", "readings", "--format=csv", "--url", broker.http, *(f"--key={key}" for key in keys)])
+            == 0
+        )
+        out, err = capsys.readouterr()
+        return [row.split(",")[-1] for row in out.splitlines()[1:]], err
+
+    broker = reloadable(*data, inputs={"a": RECORDED})
+    post(broker, build_report(0, "North Pier", t=1, h=2), build_report(0, "park", t=3))
+    assert run("sensor:North Pier", "property=ex:t") == (["1"], "")
+    values, warning = run("sensor:park", "sensor:NorthPier")
+    assert values == ["3"]
+    assert "sensor/NorthPier" in warning
+    assert "sensor/park" not in warning

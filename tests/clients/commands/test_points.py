@@ -40,7 +40,9 @@ def test_pages_are_joined_into_the_document_that_the_broker_gives_in_one(recordi
     whole = httpx.get(f"{recording.leader}/history/observations", params={"format": format_, **parameters})
     options = [f"--{name}={value}" for name, value in parameters.items()]
 
-    assert run("observations", "--format", format_, *options) == (0, whole.content.decode(), "")
+    code, output, warning = run("observations", "--format", format_, *options)
+    assert (code, output) == (0, whole.content.decode())
+    assert bool(warning) == ("urn:nothing" in parameters.values())
 
 
 @pytest.mark.parametrize(
@@ -122,7 +124,7 @@ def test_missing_period_is_named_after_the_points_and_fails_the_command(recordin
         (["pairs", "--every", "month"], 2, "--every"),
         (["pairs", "--from", "yesterday"], 1, "yesterday"),
         (["pairs", "--key", "<open"], 2, "--key"),
-        (["pairs", "--key", "a", "--key", "code=1"], 2, "--key"),
+        (["pairs", "--key", "1", "--key", "s=a"], 2, "--key"),
     ],
 )
 def test_mistake_is_reported_without_output(run, arguments, code, hint):
