@@ -5,6 +5,8 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
+from triplewire.broker.config.short_form import add_input_prefixes
+
 from .book_blocks import FencedBlock, parse_fenced_blocks
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -32,7 +34,8 @@ def read_required_blocks(page: str) -> list[FencedBlock]:
 def read_settings(*pages: str) -> dict:
     """Return the settings that a reader has after the quick start and some further pages."""
     blocks = [block for page in (QUICK_START, *pages) for block in read_blocks(page)]
-    return tomllib.loads("\n".join(block.text for block in blocks if block.title == "broker.toml"))
+    text = "\n".join(block.text for block in blocks if block.title == "broker.toml")
+    return add_input_prefixes(tomllib.loads(text))
 
 
 def read_pager() -> str:
