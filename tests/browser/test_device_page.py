@@ -8,9 +8,11 @@ import httpx
 import pytest
 from browser.actions import post_update, select_tab
 from browser.audit import audit_on_desktop_and_phone
+from browser.dashboards import build_storing_update
 from browser.test_resource import assert_incremental
 from browser.test_station_page import open_station
 from playwright.sync_api import expect
+from support.pages import open_page
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -31,6 +33,20 @@ receive = true
 sensor = "id"
 property = "name"
 history = "readings"
+
+[inputs.dated]
+receive = true
+sensor = "id"
+time = "at"
+values = ["depth"]
+history = "readings"
+
+[alarms.hot]
+query = '''SELECT * {
+  ?sensor ex:reading [ ex:property ex:door ; ex:value ?d ], [ ex:property ex:temperature ; ex:value ?t ] }'''
+key = "sensor"
+when = "?t > 90"
+value = "t"
 
 [history.own_values]
 query = "SELECT * { ?sensor a ex:Door ; ex:value ?value }"
@@ -89,6 +105,30 @@ def test_chart_has_the_unit_of_the_chosen_quantity(page, broker):
     expect(history.get_by_role("img")).to_have_accessible_name(re.compile(r"to 4\.5 °C,"))
     history.get_by_role("combobox").select_option(label="Set Point")
     expect(history.get_by_role("img")).to_have_accessible_name(re.compile(r"to 5,"))
+
+
+def test_device_with_an_alarm_opens_on_its_quantity_and_names_its_alarms(page, broker):
+    for temperature in (95, 20, 96):
+        report(broker, "oven", {"door": "CLOSED", "target": 5, "temperature": temperature})
+    open_station(page, "sensor/oven")
+    history = page.get_by_role("region", name="History: readings")
+    expect(history.get_by_role("combobox")).to_have_value("temperature")
+    expect(page.locator(".resource-alarms")).to_contain_text("96 °C")
+    expect(history.get_by_role("img")).to_have_accessible_name(re.compile("to 96 °C,"))
+    expect(
+        page.locator(".references tr", has_text="about").get_by_role("link", name=re.compile(r"^hot at 2\d{3}-"))
+    ).to_have_count(2)
+
+
+def test_legend_marks_a_device_without_values_in_the_period(browser, broker):
+    report(broker, "new", {"name": "depth", "value": 1}, "panels")
+    report(broker, "old", {"depth": 1, "at": "2020-01-01T00:00:00Z"}, "dated")
+    keys = "SELECT ?sensor (ex:depth AS ?property) { VALUES ?sensor { sensor:new sensor:old } }"
+    tiles = [{"title": "Depth", "history": {"name": "readings", "keyQuery": keys}}]
+    post_update(broker, build_storing_update("depth", {"title": "Depth", "range": "P7D", "tiles": tiles}))
+    with open_page(browser, broker.http, "dashboards?stored=depth") as page:
+        expect(page.locator(".chart-legend button")).to_have_count(2)
+        expect(page.locator(".chart-legend .no-values")).to_have_text("old")
 
 
 def test_device_with_many_quantities_shows_all(page, broker):

@@ -18,11 +18,13 @@ def test_name_is_cut_only_if_another_name_needs_the_room(browser, fresh_broker):
         {"title": title, "sparql": f"SELECT ({NAME} AS ?sensor) ({other} AS ?other) {{}}", "height": 2}
         for title, other in (("Value", "21.5"), ("Names", NAME))
     ]
+    figures = "SELECT (<urn:x:Jackson_Park_buoy_north> AS ?sensor) (0.5 AS ?max) (141 AS ?n) {}"
+    tiles.append({"title": "Figures", "sparql": figures, "height": 2})
     post_update(fresh_broker, build_storing_update("names", {"title": "Sensors", "tiles": tiles}))
     with open_page(
         browser, fresh_broker.http, "dashboards?stored=names", viewport={"width": 390, "height": 600}
     ) as page:
-        for title, is_whole in (("Value", True), ("Names", False)):
+        for title, is_whole in (("Value", True), ("Names", False), ("Figures", True)):
             assert table_rows(page, title).locator(".cuttable > span").first.evaluate(FITS) == is_whole
             assert tile(page, title).locator(".grid").evaluate(FITS)
         save_screenshots(page, "tile-names-phone")

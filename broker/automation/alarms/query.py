@@ -18,7 +18,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
 
 from .text_values import format_text_test
-from .units import format_unit_triples
+from .units import find_quantities, format_unit_triples
 
 NO_VALUE = "COALESCE()"  # an expression that always fails (SPARQL 1.1 Query, 17.4.1.3)
 
@@ -30,6 +30,7 @@ class AlarmQuery:
         key, time, value: The variables that these settings name, including the `?`. `time` and `value` are empty
             strings if they are not set.
         compared_variables: The names of the columns that the conditions use.
+        quantities: The IRIs that the query names for the quantities that the rule stores, or else compares.
         base_declaration: The BASE with which an update must begin.
         using_clauses: The USING clauses that an update needs to read the query's graphs and the alarms.
 
@@ -56,6 +57,9 @@ class AlarmQuery:
         self._conditions = [self._when] if self._until is None else [self._when, self._until]
         compared = {name for condition in self._conditions for name in _get_expression(condition).variables}
         self.compared_variables = [name for name in self._columns if name in compared]
+        self.quantities = find_quantities(
+            self._query.syntax_tree, [self.value[1:]] if self.value else self.compared_variables
+        )
         self.using_clauses = ""
         self._graph_of_patterns = ""
         self._choose_dataset(graph)

@@ -1,4 +1,4 @@
-"""Where the dataset has the unit of a rule's `value`.
+"""Where the dataset has the unit and the quantity of a rule's `value`.
 
 A wrong unit is worse than none, and a sensor's unit says nothing about its battery level or about a computed column. So
 a value has a unit only if the query reads it in one of these two ways, in any one namespace::
@@ -42,6 +42,31 @@ def format_unit_triples(select: tree.Select, columns: Container[str], value: str
         if sensor and quantity:
             return f"{sensor} {has_reading} [ {has_property} {quantity} ; {has_unit} {unit} ] ."
     return ""
+
+
+def find_quantities(select: tree.Select, variables: Container[str]) -> list[str]:
+    """Return the IRIs that the query names for the quantities whose values it reads into `variables`."""
+    triples = list(_iter_required_triples(select))
+    nodes = []
+    for holder, predicate, object_ in triples:
+        match = _VALUE_PROPERTY_PATTERN.fullmatch(predicate)
+        if match is not None and object_ in variables:
+            nodes += [end for start, link, end in triples if (start, link) == (holder, f"<{match[1]}property>")]
+    terms = [term for node in nodes for term in _list_choices(select, node)]
+    return [term.text[1:-1] for term in terms if isinstance(term, tree.Constant) and term.text.startswith("<")]
+
+
+def _list_choices(select: tree.Select, node: tree.SubjectOrObject) -> list[tree.SubjectOrObject]:
+    """Return the constants that VALUES and FILTERs name for a variable. Any other node stands for itself."""
+    if not isinstance(node, str):
+        return [node]
+    choices: list[tree.SubjectOrObject] = []
+    for element in select.written_where.elements:
+        if isinstance(element, tree.Values):
+            choices += [row[node] for row in element.rows or () if node in row]
+        elif isinstance(element, tree.Filter) and element.expression.variables == {node}:
+            choices += [part.constant for part in element.expression.subexpressions() if isinstance(part, tree.Term)]
+    return choices
 
 
 def _iter_required_triples(select: tree.Select) -> Iterator[tuple[tree.SubjectOrObject, str, tree.SubjectOrObject]]:

@@ -41,7 +41,7 @@ class AlarmCounts:
     async def report(self, rights: Rights) -> _FieldsByRule:
         """Return the counts of each rule whose alarms the client may read.
 
-        `watched` and `warning` also need the right to read all graphs that the rule reads.
+        `watched`, `warning` and `properties` also need the right to read all graphs that the rule reads.
         """
         keys, alarms = await asyncio.gather(self._keys.read(), self._alarms.read())
         report = {}
@@ -60,6 +60,8 @@ class AlarmCounts:
                 counts[name] = {"warning": f"the watched keys cannot be counted: {error.description:.200}"}
             else:
                 counts[name] = {"watched": count, "warning": "" if count else _NO_KEYS_WARNING}
+            if rule.query.quantities:
+                counts[name]["properties"] = rule.query.quantities
         return counts
 
     async def _evaluate_count(self, query: Query) -> int:

@@ -30,7 +30,7 @@ SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?unit ?missingSince ?ende
 
 /** Build the query for the open alarms about one resource, newest first. `iri` must be a valid IRI. */
 export const buildOpenAlarmsQuery = iri => `PREFIX tw: <urn:triplewire:>
-SELECT ?alarm ?rule ?since ?seenAt ?missingSince {
+SELECT ?alarm ?rule ?since ?value ?unit ?seenAt ?missingSince {
   ${inOwnGraph(`<${iri}> tw:openAlarm ?alarm . ${DETAILS}`)}
 } ORDER BY DESC(?since) ?alarm`;
 

@@ -1,7 +1,8 @@
 // The open alarms on a resource's page.
 
-import { hasAlarms } from "../api/settings.js";
-import { renderTerm, shortName } from "../rdf/term_view.js";
+import { getJson } from "../api/broker.js";
+import { hasAlarms, paths } from "../api/settings.js";
+import { renderTerm, shortName, termText } from "../rdf/term_view.js";
 import { createProblemNotice } from "../results/results_status.js";
 import { el } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
@@ -11,12 +12,24 @@ import { LiveAlarms } from "./live_alarms.js";
 
 /** Live notices of the open alarms about a resource. The element is hidden while there are none. */
 export class ResourceAlarms {
-  constructor() {
+  /** @param onProperties Called with the IRIs of the quantities of the alarms that are open at the start. */
+  constructor(onProperties) {
+    this.onProperties = onProperties;
     this.results = new LiveAlarms();
     // Without this notice, a failed subscription would look as if the resource had no open alarms.
     this.problemNotice = createProblemNotice(this.results);
     this.element = el("div", { class: "resource-alarms", role: "status", hidden: true });
     for (const type of ["rows", "state"]) this.results.addEventListener(type, () => this.render());
+    this.results.addEventListener("rows", () => this.reportProperties());
+  }
+
+  async reportProperties() {
+    if (this.hasReportedProperties || !this.results.hasResults) return;
+    this.hasReportedProperties = true; // a later alarm must not replace the chart that the user is reading
+    const names = this.results.rows().map(({ rule }) => shortName(rule.value));
+    if (names.length === 0) return;
+    const { rules } = await getJson(paths.alarms).catch(() => ({ rules: {} }));
+    this.onProperties(names.flatMap(name => rules[name]?.properties ?? []));
   }
 
   /** Subscribe to the alarms about a resource, unless the broker has no alarm rule. */
@@ -32,11 +45,12 @@ export class ResourceAlarms {
   }
 
   destroy() {
+    this.onProperties = () => {};
     this.results.unfollow();
   }
 }
 
-function renderAlarm({ rule, since, seenAt, missingSince }) {
+function renderAlarm({ rule, since, value, unit, seenAt, missingSince }) {
   return el(
     "p",
     { class: "notice error" },
@@ -48,6 +62,7 @@ function renderAlarm({ rule, since, seenAt, missingSince }) {
       el("strong", {}, shortName(rule.value)),
       " since ",
       renderTerm(since),
+      value ? `, at ${termText(value)} ${termText(unit)}`.trimEnd() : "",
       seenAt ? ", acknowledged" : "",
       missingSince ? ". The sensor is missing." : "",
     ),

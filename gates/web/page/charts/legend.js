@@ -34,11 +34,12 @@ export class Legend {
       button.remove();
       this.entries.delete(id);
     }
-    series.forEach(({ id, name }, index) => {
+    series.forEach(({ id, name, isEmpty }, index) => {
       if (!this.entries.has(id)) this.entries.set(id, this.createEntry(id));
       const { button } = this.entries.get(id);
       setCuttableText(button.lastChild, name);
-      button.ariaLabel = name;
+      button.classList.toggle("no-values", isEmpty);
+      button.ariaLabel = isEmpty ? `${name} (no values)` : name;
       if (series.length === 1) button.ariaPressed = "true"; // a compact chart has no legend with which to show it again
       if (this.list.children[index] !== button) this.list.insertBefore(button, this.list.children[index] ?? null);
     });

@@ -112,7 +112,7 @@ export class TimeChart {
           .sort((a, b) => a[0] - b[0]),
       }),
     );
-    this.legend.show(this.series);
+    this.legend.show(this.series.map(({ id, name, points }) => ({ id, name, isEmpty: points.every(isGap) })));
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
     this.draw();
   }

@@ -26,6 +26,7 @@ export class RecordedHistories {
     Object.assign(this, { iri, getResourceName, onChange });
     this.cardsByName = new Map();
     this.hasSearched = false;
+    this.preferredIris = [];
     this.element = el("div", { class: "data-stack recorded-histories", hidden: true });
     this.poller = new Poller(signal => this.discover(signal), DISCOVERY_INTERVAL_MS);
   }
@@ -48,6 +49,13 @@ export class RecordedHistories {
       this.cardsByName.get(history.name).offerKeys(history);
     }
     this.hasSearched = true;
+    this.prefer(this.preferredIris);
+  }
+
+  /** Show a series whose key has one of some IRIs, in each card where the user has not chosen one. */
+  prefer(iris) {
+    this.preferredIris = iris;
+    for (const card of this.cardsByName.values()) card.prefer(iris);
     this.onChange();
   }
 
@@ -83,7 +91,11 @@ class HistoryCard {
     const title = `History: ${name}`;
     const summary = el("span", { class: "muted spacer history-summary" });
     this.choices = [];
-    this.keySelect = el("select", { "aria-label": "Series", hidden: true, on: { change: () => this.selectKey() } });
+    const change = () => {
+      this.isChosenByUser = true;
+      this.selectKey();
+    };
+    this.keySelect = el("select", { "aria-label": "Series", hidden: true, on: { change } });
     this.results = new HistoryResults({ name, keys: null, range: ALL_TIME });
     this.display = new HistoryDisplay(this.results, title, text => {
       setText(summary, text);
@@ -124,6 +136,13 @@ class HistoryCard {
     this.keySelect.hidden = variables.length === 1;
     this.nameChoices();
     if (!this.results.selection.keys) this.selectKey();
+  }
+
+  prefer(iris) {
+    const choice = this.choices.find(({ row }) => Object.values(row).some(({ value }) => iris.includes(value)));
+    if (!choice || choice.option.selected || this.isChosenByUser) return;
+    choice.option.selected = true;
+    this.selectKey();
   }
 
   nameChoices() {

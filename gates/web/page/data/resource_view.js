@@ -101,7 +101,7 @@ export class ResourceView {
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();
-    this.alarms = new ResourceAlarms();
+    this.alarms = new ResourceAlarms(properties => this.recordedHistories.prefer(properties));
     this.validation = new ResourceValidation(this.properties, this.references);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {

@@ -3,6 +3,7 @@
 
 import { selectRows } from "../api/broker.js";
 import { limitText } from "../ui/format.js";
+import { fetchAlarmLabels } from "./alarm_labels.js";
 import { isValidIri } from "./prefixes.js";
 
 const BATCH_DELAY_MS = 150;
@@ -93,23 +94,22 @@ async function fetchNextBatch() {
   pendingCallbacks.clear();
   for (const [iri, callbacks] of requests) pendingCallbacks.set(iri, callbacks);
   if (pendingCallbacks.size) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
-  const iris = [...batch.keys()]
-    .filter(isValidIri)
-    .map(iri => `<${iri}>`)
-    .join(" ");
+  const validIris = [...batch.keys()].filter(isValidIri);
+  const iris = validIris.map(iri => `<${iri}>`).join(" ");
   const expiresAt = Date.now() + LIFETIME_MS;
   // Renew the entries first, so that a slow or failing request is not repeated at once.
   for (const iri of batch.keys()) if (labelCache.has(iri)) labelCache.get(iri).expiresAt = expiresAt;
   try {
     const rows = await selectRows(`SELECT ?resource ?property ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN}
       FILTER(isLiteral(?label)) } ORDER BY DESC(?property) ?label`);
+    const alarmLabels = await fetchAlarmLabels(validIris);
     const bestRows = new Map([...batch.keys()].map(iri => [iri, null]));
     for (const row of rows) {
       const best = bestRows.get(row.resource.value);
       if (!best || languageRank(row.label) < languageRank(best.label)) bestRows.set(row.resource.value, row);
     }
     for (const [iri, row] of bestRows) {
-      const label = row ? limitText(row.label.value) : undefined;
+      const label = row ? limitText(row.label.value) : alarmLabels.get(iri);
       labelCache.delete(iri);
       labelCache.set(iri, { label, property: row?.property.value, expiresAt });
       if (labelCache.size > MAX_LABELS) labelCache.delete(labelCache.keys().next().value);
