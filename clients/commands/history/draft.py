@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import tomllib
 from pathlib import Path
@@ -86,7 +87,8 @@ class _LocalSample(click.Path):
     "sensor_columns",
     metavar="COLUMN",
     multiple=True,
-    help="Column that names the sensor, or the thing of a register. Repeat it if several do that together.",
+    help="Column that names the sensor, or the thing of a register. Repeat it for several, which a slash then joins,"
+    " or give an input's template, such as '{model}-{id}'.",
 )
 @click.option(
     "--sensor-per-column",
@@ -154,6 +156,7 @@ def draft(
             raise click.ClickException(f"{out} already exists, and has the data: name a new file")
         if not force:
             raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
+    sensor_columns, separator = _split_sensor_template(sensor_columns)
     corrections = DraftCorrections(
         kind="readings" if sensor or sensor_per_column or time_columns or time_format else kind or "",
         time_columns=time_columns,
@@ -163,6 +166,8 @@ def draft(
         sensor_columns=sensor_columns if sensor or sensor_columns or sensor_per_column else None,
         sensor_per_column=sensor_per_column or "",
         sheets=sheets,
+        sensor_separator=separator or "/",
+        iri_prefix="sensor" if separator else "",
     )
     drafted = draft_with_choices(file, corrections, kept_columns)
     if isinstance(drafted, MappingDraft) and not drafted.value_columns:
@@ -171,6 +176,13 @@ def draft(
         _print_draft(drafted, file)
     else:
         _save_draft(drafted, file, out, spark)
+
+
+def _split_sensor_template(values: tuple[str, ...]) -> tuple[tuple[str, ...], str]:
+    """Return the columns in the values of --sensor-column, and their separator if they are one template."""
+    if len(values) == 1 and (match := re.fullmatch(r"\{[^{}]+\}([-_./]+)\{[^{}]+\}(?:\1\{[^{}]+\})*", values[0])):
+        return tuple(re.findall(r"\{([^{}]+)\}", values[0])), match[1]
+    return values, ""
 
 
 def _print_draft(drafted: Draft, file: Path) -> None:

@@ -49,6 +49,7 @@ class DraftCorrections:
         column_roles: The role of each column of a register.
         sheets: The sheets to read of each workbook, or `*` for all visible ones.
         sensor_per_column: The name of a quantity. If it is given, each column of values is a sensor of that quantity.
+        sensor_separator: The text between the values of several `sensor_columns` in the sensor's IRI.
     """
 
     time_columns: tuple[str, ...] = ()
@@ -68,6 +69,7 @@ class DraftCorrections:
     value_columns: tuple[str, ...] | None = None
     sheets: tuple[str, ...] = ()
     sensor_per_column: str = ""
+    sensor_separator: str = "/"
 
     @property
     def named_columns(self) -> tuple[str, ...]:

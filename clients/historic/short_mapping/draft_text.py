@@ -30,11 +30,12 @@ def mark_guess(line: str, reason: str) -> str:
     return f"{line}  # guess: {reason}" if reason else line
 
 
-def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int]) -> str:
+def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int], separator: str = "/") -> str:
     """Return the TOML value that names a sensor or a property after one or more columns."""
     names = [sheet.column_names[index] for index in indexes]
     if len(names) > 1:
-        return f"{{ template = {to_toml_string('/'.join([kind, *map(format_placeholder, names)]))} }}"
+        template = f"{kind}/{separator.join(map(format_placeholder, names))}"
+        return f"{{ template = {to_toml_string(template)} }}"
     if has_iris(sheet.distinct_column_cells(indexes[0])):
         return f"{{ iri = {to_toml_string(names[0])} }}"
     if kind == "property":

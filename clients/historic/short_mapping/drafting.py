@@ -296,7 +296,7 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
     if corrections.sensor_per_column:
         return []
     if roles.sensor_columns:
-        value = format_name_from_columns("sensor", sheet, roles.sensor_columns)
+        value = format_name_from_columns("sensor", sheet, roles.sensor_columns, corrections.sensor_separator)
         return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
     if sensor_name := corrections.sensor_name:
         return [f"sensor = {to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]

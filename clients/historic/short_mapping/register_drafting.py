@@ -110,7 +110,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         *_draft_total_filter(columns[id_indexes[0]]),
         "",
         "[[description]]",
-        mark_guess(_draft_subject(table, id_indexes, iri_prefix), id_doubt),
+        mark_guess(_draft_subject(table, id_indexes, iri_prefix, corrections.sensor_separator), id_doubt),
         mark_guess(f"type = {to_toml_string(_encode(class_name))}", "" if corrections.class_name else "from the file"),
         *(_draft_single_role(column) for role in SINGLE_ROLES for column in _select(columns, role)[:1]),
         "",
@@ -175,11 +175,11 @@ def _draft_total_filter(id_column: RegisterColumn) -> list[str]:
     return [mark_guess(line, "the last row has sums")]
 
 
-def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str) -> str:
+def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str, separator: str) -> str:
     if len(id_indexes) == 1 and has_iris(table.distinct_column_cells(id_indexes[0])):
         return f"thing = {format_name_from_columns('thing', table, id_indexes)}"
     if iri_prefix == _SENSOR_PREFIX:
-        return f"sensor = {format_name_from_columns(_SENSOR_PREFIX, table, id_indexes)}"
+        return f"sensor = {format_name_from_columns(_SENSOR_PREFIX, table, id_indexes, separator)}"
     return _format_thing(iri_prefix, [table.column_names[index] for index in id_indexes])
 
 

@@ -193,3 +193,19 @@ def test_points_takes_keys_as_people_write_them_and_warns_of_unknown_ones(reload
     assert values == ["3"]
     assert "sensor/NorthPier" in warning
     assert "sensor/park" not in warning
+
+
+@pytest.mark.quick
+def test_register_and_logged_uploads_meet_the_input_at_an_id_of_two_parts(reloadable, data, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    broker = reloadable(*data, inputs={"a": RECORDED | {"sensor": "{model}-{id}"}})
+    post(broker, build_report(0, 7, model="TH 1", t=3.5))
+    log = [{"at": f"2024-01-0{day}T00:00:00Z", "t": day + 0.5} for day in (1, 2)]
+    uploads = [json.dumps({"id": id_, "model": "TH 1", "log": log}) for id_ in (7, 8)]
+    (tmp_path / "past.jsonl").write_text("\n".join(uploads))
+    (tmp_path / "things.csv").write_text("id,model,limit\n7,TH 1,30\n8,TH 1,40\n")
+    for file, options in (("things.csv", []), ("past.jsonl", ["--history=readings", "--no-spark"])):
+        assert cli.run(["import", "draft", file, "--sensor-column={model}-{id}", f"--out={file}.toml"]) == 0
+        assert cli.run(["import", file, f"--mapping={file}.toml", f"--url={broker.http}", *options]) == 0
+    query = "SELECT ?limit ?n { ?s :limit ?limit ; :reading [] SERVICE h:readings { [] h:key_sensor ?s ; h:count ?n } }"
+    assert select(broker, query) == [("30", "3")]
