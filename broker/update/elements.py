@@ -145,8 +145,13 @@ def _find_outcomes(run: _Run) -> tuple[list[ElementOutcome], set[int]]:
     unclaimed = {*run.delta.inserted, *run.delta.deleted}  # of two equal elements, only the first changes anything
     for index, (deleted, inserted) in enumerate(effects):
         unclaimed_count = len(unclaimed)
-        unclaimed.difference_update(deleted, inserted)
-        if len(unclaimed) < unclaimed_count or (index in overwritten and deleted != inserted):
+        # A repeated reading puts back all that it deletes. If those quads are gone in the end, another removed them.
+        is_repeat = bool(deleted) and deleted <= inserted
+        if is_repeat:
+            unclaimed.difference_update(quad for quad in inserted if quad in run.delta.inserted)
+        else:
+            unclaimed.difference_update(deleted, inserted)
+        if len(unclaimed) < unclaimed_count or (index in overwritten and not is_repeat):
             outcomes.append(ElementOutcome.CHANGED)
         else:
             outcomes.append(ElementOutcome.UNCHANGED if deleted or inserted else ElementOutcome.UNMATCHED)

@@ -22,6 +22,6 @@ def describe_sensor_moves(
         if old_iris and new_iris and set(old_iris).isdisjoint(new_iris):
             moves.append(
                 f"inputs.{name} moves its sensors from {old_iris[0]} to {new_iris[0]}, "
-                "while their stored readings, points and alarms stay at the old IRIs"
+                "while any stored readings, points and alarms stay at the old IRIs"
             )
     return moves

@@ -209,3 +209,11 @@ def test_register_and_logged_uploads_meet_the_input_at_an_id_of_two_parts(reload
         assert cli.run(["import", file, f"--mapping={file}.toml", f"--url={broker.http}", *options]) == 0
     query = "SELECT ?limit ?n { ?s :limit ?limit ; :reading [] SERVICE h:readings { [] h:key_sensor ?s ; h:count ?n } }"
     assert select(broker, query) == [("30", "3")]
+
+
+@pytest.mark.quick
+def test_repeated_reading_in_an_upload_counts_as_unchanged(reloadable):
+    broker = reloadable(inputs={"a": INPUT})
+    post(broker, build_report(0, t=0))
+    counts = post(broker, *(build_report(minute, t=minute) for minute in (0, 1, 1, 2, 2, 2)))
+    assert (counts["changed"], counts["unchanged"]) == (2, 4)
