@@ -126,7 +126,9 @@ class ProcessMeter:
         with suppress(psutil.NoSuchProcess):
             processes = [self._process, *self._process.children(recursive=True)]
             self._cpu_s_by_pid.update({process.pid: sum(process.cpu_times()[:2]) for process in processes})
-            self.memory_mb.append(sum(process.memory_info().rss for process in processes) / 2**20)
+            # A snapshot runs in a fork, whose shared pages must not count twice.
+            child_bytes = sum(child.memory_full_info().uss for child in processes[1:])
+            self.memory_mb.append((self._process.memory_info().rss + child_bytes) / 2**20)
 
 
 def measure_triplewire(folder):
