@@ -11,7 +11,13 @@ from pyspark.sql import types as T
 
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
-from triplewire.clients.historic.sources.table import PARSE_ERROR_COLUMN, PARSED_ROW_COLUMN, SourceTable
+from triplewire.clients.historic.sources.table import (
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    SourceTable,
+)
+from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN, describe_unread_lists
 
 from .report import MappingReport
 
@@ -40,11 +46,15 @@ class OmissionCounter:
             return table
         is_accepted = table.build_row_filter()
         is_mapped = is_accepted & F.col(PARSE_ERROR_COLUMN).isNull()
-        counts = [F.count_if(~is_accepted)]
+        are_missing = []
         for field in fields.values():
             cell, type_ = table.resolve_field_reference(field)
             value = cell.cast("string") if isinstance(type_, T.VariantType) else cell  # JSON has its own null.
-            counts.append(F.count_if(is_mapped & value.isNull()))
+            are_missing.append(is_mapped & value.isNull())
+        has_unread_list = F.lit(False)
+        if fields and source.format == "jsonl":
+            has_unread_list = F.array_min(F.array(*are_missing)) & F.col(RAW_TEXT_COLUMN).rlike(RECORD_LIST_PATTERN)
+        counts = [F.count_if(condition) for condition in (~is_accepted, has_unread_list, *are_missing)]
         observation = Observation()
         self._observations.append((observation, list(fields)))
         return replace(
@@ -57,12 +67,18 @@ class OmissionCounter:
     def add_to_report(self, report: MappingReport) -> MappingReport:
         """Return the report with the omissions. The job that reads the observed tables must have ended."""
         filtered = 0
+        unread_list_count = 0
         missing = Counter[str]()
         for observation, names in self._observations:
             # Spark drops the observation from the plan if it finds the table to be empty.
-            filtered_rows, *counts = map(int, observation.get.get("counts", "0").split())
+            filtered_rows, unread_lists, *counts = map(int, observation.get.get("counts", "0 0").split())
             filtered += filtered_rows
+            unread_list_count += unread_lists
             missing += Counter(dict(zip(names, counts, strict=False)))
         return replace(
-            report, filtered=filtered, missing_cells=dict(missing), unused_columns=tuple(self._unused_columns)
+            report,
+            filtered=filtered,
+            missing_cells=dict(missing),
+            unused_columns=tuple(self._unused_columns),
+            notes=(*report.notes, *describe_unread_lists(unread_list_count)),
         )

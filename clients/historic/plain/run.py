@@ -5,6 +5,7 @@ All rows and their results are held in memory, so the size of the input is limit
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -35,6 +36,7 @@ from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.local_files import list_local_files
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
+from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN, describe_unread_lists
 
 from .evaluation import RowEvaluator, SourceMapper
 from .local_folder import LocalFolder
@@ -97,6 +99,7 @@ class _Run:
         self._text_size = 0
         self._row_count = 0
         self._filtered_count = 0
+        self._unread_list_count = 0
         self._missing_cells = Counter[str]()
         self._unused_columns: list[str] = []
         self._notes = describe_doubtful_patterns(self._plan)
@@ -108,7 +111,7 @@ class _Run:
             return
         rows = self._read_rows(source, mapper)
         self._row_count += len(rows)
-        self._count_missing_cells(rows, mapper)
+        self._count_missing_cells(rows, mapper, source)
         for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, source.origins.find_original):
             self._merger.add_row(mapped.quads)
             if mapped.reasons:
@@ -146,7 +149,7 @@ class _Run:
         self._filtered_count += len(rows) - len(selected_rows)
         return sorted(selected_rows, key=lambda row: format_file_uri(row.file))
 
-    def _count_missing_cells(self, rows: Sequence[SourceRow], mapper: SourceMapper) -> None:
+    def _count_missing_cells(self, rows: Sequence[SourceRow], mapper: SourceMapper, source: MappingSource) -> None:
         fields = {
             field.name: field for inputs in mapper.rules_by_inputs for field in inputs if not field.concatenated_parts
         }
@@ -154,6 +157,11 @@ class _Run:
             self._missing_cells[name] += sum(
                 not RowEvaluator(mapper, row.cells).read_values(field) for row in rows if row.fault is None
             )
+        if fields and source.format == "jsonl":
+            for row in rows:
+                if row.fault is None and re.search(RECORD_LIST_PATTERN, row.text):
+                    evaluator = RowEvaluator(mapper, row.cells)
+                    self._unread_list_count += not any(map(evaluator.read_values, fields.values()))
 
     def build_report(self) -> MappingReport:
         """Return a report that lacks only the parts and the path of the quarantine."""
@@ -165,7 +173,7 @@ class _Run:
             examples=describe_example_per_reason(
                 sorted(self.rejected_rows, key=lambda row: (row["file"], row["line"]))
             ),
-            notes=tuple(self._notes),
+            notes=(*self._notes, *describe_unread_lists(self._unread_list_count)),
             filtered=self._filtered_count,
             missing_cells=dict(+self._missing_cells),
             unused_columns=tuple(self._unused_columns),

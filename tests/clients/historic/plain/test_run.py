@@ -196,3 +196,13 @@ def test_uploads_give_the_same_result_as_single_rows(spark, choose_partitions, t
     choose_partitions(split_bytes)
     report = assert_same_results(spark, read_mapping(path), tmp_path, 3)
     assert read_result(tmp_path / "plain", report)["lines"] == read_result(tmp_path / "flat", flat_report)["lines"]
+
+
+def test_uploads_that_a_mapping_does_not_read_are_reported(spark, tmp_path):
+    moment = {"time": "2024-05-01 12:00:00", "t": 1.5}
+    messages = [moment | {"gateways": [{"id": 1}]}, {"status": "ok"}, {"log": [moment]}, {"log": [moment, moment]}]
+    (tmp_path / "data").write_text("\n".join(json.dumps({"station": "a", **message}) for message in messages))
+    (tmp_path / "mapping.toml").write_text(MAPPING % 'format = "jsonl"', encoding="utf-8")
+    (note,) = assert_same_results(spark, read_mapping(tmp_path / "mapping.toml"), tmp_path, 1).notes
+    assert note.startswith("2 ")
+    assert "`each`" in note
