@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, TypeAlias
 
 from triplewire.broker.automation.alarms.rule import AlarmRule
@@ -35,7 +35,10 @@ class AlarmCounts:
     def __init__(self, rules: Mapping[str, AlarmRule], engine: Engine) -> None:
         self._rules = rules
         self._engine = engine
-        self._keys = PacedCount(self._count_keys, _MAX_KEYS_REUSE_S)
+        self._keys = PacedCount(lambda: self._count_keys(rules), _MAX_KEYS_REUSE_S)
+        # The warning that a rule watches nothing must end soon after its data has arrived.
+        self._empty_rule_names: list[str] = []
+        self._first_keys = PacedCount(lambda: self._count_keys(self._empty_rule_names), _MAX_ALARMS_REUSE_S)
         self._alarms = PacedCount(lambda: asyncio.to_thread(self._count_alarms), _MAX_ALARMS_REUSE_S)
 
     async def report(self, rights: Rights) -> _FieldsByRule:
@@ -44,6 +47,10 @@ class AlarmCounts:
         `watched`, `warning` and `properties` also need the right to read all graphs that the rule reads.
         """
         keys, alarms = await asyncio.gather(self._keys.read(), self._alarms.read())
+        self._empty_rule_names = empty_names = [name for name, fields in keys.items() if fields.get("watched") == 0]
+        if empty_names:
+            first_keys = await self._first_keys.read()
+            keys = keys | {name: first_keys[name] for name in empty_names if name in first_keys}
         report = {}
         for name, rule in self._rules.items():
             if rights.may_read(graph_name_for_rights(rule.graph)):
@@ -51,9 +58,10 @@ class AlarmCounts:
                 report[name] = readable_keys | alarms.get(name, {})
         return report
 
-    async def _count_keys(self) -> _FieldsByRule:
+    async def _count_keys(self, names: Iterable[str]) -> _FieldsByRule:
         counts: _FieldsByRule = {}
-        for name, rule in self._rules.items():
+        for name in names:
+            rule = self._rules[name]
             try:
                 count = await self._evaluate_count(rule.key_count_query)
             except BrokerError as error:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import MagicMock
 
+from pyoxigraph import DefaultGraph
 from support.following import update
 from support.reloading import write_settings
 from support.secured import SecuredBroker
 from support.waiting import wait_until
 
-from triplewire.broker.server.parts.alarm_counts import PacedCount
+from triplewire.broker.server.parts import alarm_counts
+from triplewire.broker.server.parts.alarm_counts import AlarmCounts, PacedCount
 
 RULE = {"query": "SELECT * { ?s <urn:t> ?t }", "key": "s", "when": "?t > 30"}
 FIELDS = {"watched", "pending", "open", "warning"}
@@ -80,3 +83,26 @@ async def test_polls_share_a_count_and_do_not_wait_for_a_blocked_one(monkeypatch
     assert await paced.read() == {"run": 2}
     now += 300
     assert await paced.read() == {"run": 3}
+
+
+async def test_only_a_rule_without_keys_is_soon_counted_again_after_a_slow_count(monkeypatch):
+    key_counts = {"empty": 0, "large": 5}
+
+    async def evaluate(_scheduler, rule_name):
+        return f"?n {key_counts[rule_name]}"
+
+    async def read_watched():
+        return {name: fields.get("watched") for name, fields in (await counts.report(MagicMock())).items()}
+
+    monkeypatch.setattr(alarm_counts, "evaluate_keys_query", evaluate)
+    monkeypatch.setattr(alarm_counts, "_REUSE_TO_WORK_RATIO", 1e12)
+    monkeypatch.setattr(alarm_counts, "_MAX_ALARMS_REUSE_S", 0.05)
+    rules = {name: MagicMock(key_count_query=name, graph=DefaultGraph()) for name in key_counts}
+    counts = AlarmCounts(rules, MagicMock())
+    assert await read_watched() == key_counts
+    key_counts.update(empty=1, large=6)
+    async with asyncio.timeout(10):
+        while True:
+            if await read_watched() == {"empty": 1, "large": 5}:
+                break
+            await asyncio.sleep(0.01)
