@@ -70,7 +70,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: 709579dac029e7273c8497b11fa3f2faa91edcda # 0.8.0
+          ref: b04079c03f02b1a74725381056de7545086a1e7b # 0.8.0
           path: release
       - name: Install the last release
         working-directory: release
