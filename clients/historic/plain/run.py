@@ -153,15 +153,16 @@ class _Run:
         fields = {
             field.name: field for inputs in mapper.rules_by_inputs for field in inputs if not field.concatenated_parts
         }
-        for name, field in fields.items():
-            self._missing_cells[name] += sum(
-                not RowEvaluator(mapper, row.cells).read_values(field) for row in rows if row.fault is None
-            )
-        if fields and source.format == "jsonl":
-            for row in rows:
-                if row.fault is None and re.search(RECORD_LIST_PATTERN, row.text):
-                    evaluator = RowEvaluator(mapper, row.cells)
-                    self._unread_list_count += not any(map(evaluator.read_values, fields.values()))
+        self._missing_cells.update(dict.fromkeys(fields, 0))  # The report lists them in the mapping's order.
+        for row in rows:
+            if row.fault is not None:
+                continue
+            evaluator = RowEvaluator(mapper, row.cells)
+            missing_names = [name for name, field in fields.items() if not evaluator.read_values(field)]
+            self._missing_cells.update(missing_names)
+            lacks_all_values = bool(fields) and len(missing_names) == len(fields)
+            if lacks_all_values and source.format == "jsonl" and re.search(RECORD_LIST_PATTERN, row.text):
+                self._unread_list_count += 1
 
     def build_report(self) -> MappingReport:
         """Return a report that lacks only the parts and the path of the quarantine."""
@@ -170,9 +171,7 @@ class _Run:
             rows=self._row_count,
             rejected=len(self.rejected_rows),
             reasons=dict(Counter(sorted(reason for row in self.rejected_rows for reason in row["reasons"]))),
-            examples=describe_example_per_reason(
-                sorted(self.rejected_rows, key=lambda row: (row["file"], row["line"]))
-            ),
+            examples=describe_example_per_reason(self.rejected_rows),
             notes=(*self._notes, *describe_unread_lists(self._unread_list_count)),
             filtered=self._filtered_count,
             missing_cells=dict(+self._missing_cells),
