@@ -22,9 +22,9 @@ from .origins import FileOrigins
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""
 TITLE_FIELD: Final = "$title"
-# The first step of a path into the whole line, if the source has `each`.
-MESSAGE_FIELD: Final = "$message"
 """A column of local CSV files with several tables below each other: the title of the row's table."""
+MESSAGE_FIELD: Final = "$message"
+"""The first step of a path into the whole line, if the source has `each`."""
 BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
