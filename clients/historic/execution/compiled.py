@@ -18,12 +18,12 @@ from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.sources import open_source_table, wrap_dataframe
-from triplewire.clients.historic.sources.table import SourceTable
+from triplewire.clients.historic.sources.table import ROW_ORDER_COLUMNS, SourceTable
 
 from .execution import MappedRows, apply_mapping_rules, build_quad_records
 from .joins import build_joined_quad_records
 from .pattern_warnings import describe_doubtful_patterns
-from .point_records import ROW_ORDER_COLUMNS, build_point_record
+from .point_records import build_point_record
 from .rdf import parse_lines_to_quad_records, read_rdf_table
 from .repeated_hours import resolve_repeated_dst_hours
 from .unpivot import unpivot_value_columns

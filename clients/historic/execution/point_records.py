@@ -9,12 +9,10 @@ give it. Spark does not compute the columns that only the quads need.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PREDICATE, PointMapping
-from triplewire.clients.historic.sources.table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 from .records import (
     QUADS_COLUMN,
@@ -23,7 +21,6 @@ from .records import (
 )
 from .statements import QuadColumns, build_report_columns
 
-ROW_ORDER_COLUMNS: Final = (FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
 """The further columns of a point's record, which sort in the order of the source's rows under any partitioning."""
 
 

@@ -10,7 +10,6 @@ from typing import Final, Protocol
 from pyspark.sql import Column, DataFrame, GroupedData
 from pyspark.sql import functions as F
 
-from triplewire.clients.historic.execution.point_records import ROW_ORDER_COLUMNS
 from triplewire.clients.historic.execution.records import (
     IS_OBSERVATION_COLUMN,
     MAXIMUM_COLUMN,
@@ -26,6 +25,7 @@ from triplewire.clients.historic.execution.records import (
 )
 from triplewire.clients.historic.lexical import SOSA_SIMPLE_RESULT
 from triplewire.clients.historic.part_files import NQUADS_FORMAT, POINTS_FORMAT
+from triplewire.clients.historic.sources.table import ROW_ORDER_COLUMNS
 
 TEXT_COLUMN: Final = "text"
 """The subject's lines, separated by line feeds."""

@@ -31,6 +31,7 @@ from .table import (
     PARSED_ROW_COLUMN,
     RAW_TEXT_COLUMN,
     ROW_INDEX_COLUMN,
+    ROW_ORDER_COLUMNS,
     SourceTable,
     apply_json_path_step_to_each,
     expand_json_children,
@@ -40,7 +41,6 @@ from .table import (
     strip_json_end_marker,
 )
 
-_POSITION_COLUMNS: Final = (FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
 _BOM: Final = "\ufeff"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 _MAX_SAVED_PAGES_BYTES: Final = 32 << 20  # the driver reads them once more
@@ -63,10 +63,10 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
         scan = spark.read.text(to_spark_reader_paths(files)).select(value.alias("value"), "_metadata")
         elements = _split_uploads(_parse_json_lines(scan), list_path)
         rows = select_with_positions(elements, *(F.col(name) for name in elements.columns if name != "_metadata"))
-        locations = rows.select(*_POSITION_COLUMNS, LINES_PER_ROW_COLUMN)
+        locations = rows.select(*ROW_ORDER_COLUMNS, LINES_PER_ROW_COLUMN)
     else:
         rows = _parse_json_lines(read_text_lines(spark, files, value.alias("value")))
-        locations = rows.select(*_POSITION_COLUMNS)
+        locations = rows.select(*ROW_ORDER_COLUMNS)
     is_row = F.btrim(F.col(RAW_TEXT_COLUMN)) != ""
 
     def sample_rows(fraction: float) -> DataFrame | None:
@@ -178,7 +178,7 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     return SourceTable(
         source,
         rows,
-        rows.select(*_POSITION_COLUMNS),
+        rows.select(*ROW_ORDER_COLUMNS),
         estimated_bytes=size,
         report_notes=(describe_missing_pages(display_path(files[-1])),) if lacks_pages else (),
     )
