@@ -54,7 +54,8 @@ class AlarmCounts:
         report = {}
         for name, rule in self._rules.items():
             if rights.may_read(graph_name_for_rights(rule.graph)):
-                readable_keys = keys.get(name, {}) if rights.may_read_all(rule.source_graphs) else {}
+                properties = {"properties": rule.query.quantities} if rule.query.quantities else {}
+                readable_keys = keys.get(name, {}) | properties if rights.may_read_all(rule.source_graphs) else {}
                 report[name] = readable_keys | alarms.get(name, {})
         return report
 
@@ -68,8 +69,6 @@ class AlarmCounts:
                 counts[name] = {"warning": f"the watched keys cannot be counted: {error.description:.200}"}
             else:
                 counts[name] = {"watched": count, "warning": "" if count else _NO_KEYS_WARNING}
-            if rule.query.quantities:
-                counts[name]["properties"] = rule.query.quantities
         return counts
 
     async def _evaluate_count(self, query: Query) -> int:
