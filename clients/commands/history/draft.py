@@ -175,7 +175,7 @@ def draft(
     if out is None:
         _print_draft(drafted, file)
     else:
-        _save_draft(drafted, file, out, spark)
+        _save_draft(drafted, file, out, spark, force=force)
 
 
 def _split_sensor_template(values: tuple[str, ...]) -> tuple[tuple[str, ...], str]:
@@ -193,8 +193,9 @@ def _print_draft(drafted: Draft, file: Path) -> None:
         print_notes(_list_likely_causes(drafted))
 
 
-def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions) -> None:
-    out.write_text(drafted.text, encoding="utf-8")
+def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions, *, force: bool) -> None:
+    with out.open("w" if force else "x", encoding="utf-8") as mapping_file:
+        mapping_file.write(drafted.text)
     failure = _describe_failure(drafted)
     if isinstance(drafted, MappingDraft) and drafted.key.times is None:
         raise click.ClickException(f"the draft in {out} is incomplete: {failure}")
