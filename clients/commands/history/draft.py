@@ -152,7 +152,7 @@ def draft(
     if (time_columns or time_format) and kind == "register":
         raise click.UsageError("--time-column and --time-format cannot be combined with --as register")
     if out is not None and out.exists():
-        if file.exists() and out.samefile(file):
+        if _is_data_file(out, file):
             raise click.ClickException(f"{out} already exists, and has the data: name a new file")
         if not force:
             raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
@@ -176,6 +176,13 @@ def draft(
         _print_draft(drafted, file)
     else:
         _save_draft(drafted, file, out, spark, force=force)
+
+
+def _is_data_file(path: Path, sample: Path) -> bool:
+    """Return whether an existing file is among those to draft from. A folder may also hold an earlier draft."""
+    return any(
+        path.samefile(file) for file in list_local_files(str(sample)) if file == sample or file.suffix != ".toml"
+    )
 
 
 def _split_sensor_template(values: tuple[str, ...]) -> tuple[tuple[str, ...], str]:

@@ -236,11 +236,13 @@ def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewher
     assert capsys.readouterr().err.count("WARNING") == 1
 
 
-def test_force_replaces_a_mapping_but_never_the_data(tmp_path):
-    data, mapping = tmp_path / "a.csv", tmp_path / "a.toml"
+@pytest.mark.parametrize("sample", ["logs/a.csv", "logs", "logs/*.csv"])
+def test_force_replaces_a_mapping_but_never_the_data(tmp_path, sample):
+    data, mapping = tmp_path / "logs/a.csv", tmp_path / "a.toml"
+    data.parent.mkdir()
     data.write_text("sensor,time,level\na,2024-05-14T10:00:00Z,1.5\n")
     mapping.write_text("edited")
-    command = ["import", "draft", str(data), "--out"]
+    command = ["import", "draft", str(tmp_path / sample), "--out"]
     assert cli.run([*command, str(data), "--force"]) == 1
     assert cli.run([*command, str(mapping)]) == 1
     assert mapping.read_text() == "edited"
