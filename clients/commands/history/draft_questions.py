@@ -15,7 +15,12 @@ from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import FILE_NAME_FIELD
 from triplewire.clients.historic.short_mapping.corrections import ColumnRole, DraftCorrections
-from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping, has_guessed_zone
+from triplewire.clients.historic.short_mapping.drafting import (
+    MappingDraft,
+    draft_mapping,
+    has_guessed_values,
+    has_guessed_zone,
+)
 from triplewire.clients.historic.short_mapping.id_columns import has_iris
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.prefixes import escape_control_characters
@@ -89,7 +94,7 @@ def _keep_columns(
     if isinstance(drafted, RegisterDraft):
         corrections = replace(corrections, column_roles=_choose_register_roles(drafted, columns))
         return _draft(file, corrections), corrections
-    if set(columns) == set(drafted.value_columns):
+    if set(columns) == set(drafted.value_columns) and not has_guessed_values(drafted.text):
         return drafted, replace(corrections, value_columns=tuple(columns))
     corrections = replace(corrections, value_columns=tuple(columns))
     try:

@@ -223,7 +223,9 @@ def _format_draft(
         unit = _format_chosen_unit(sheet, roles, name, corrections)
         series = _draft_series_names(sheet, index, roles, used_names, corrections.sensor_per_column)
         if name in value_columns:
-            lines += ["", "[[observation]]", *series, *_draft_value_settings(sheet, index, roles, unit)]
+            doubt = _doubt_readings(sheet, index, is_chosen=corrections.value_columns is not None)
+            lines += ["", "[[observation]]", *series, mark_guess(f"value = {to_toml_string(name)}", doubt)]
+            lines += _draft_value_settings(sheet, index, roles, unit)
     for indexes, explanation in (
         (roles.unmapped_numeric_columns, "a row has one property"),
         (roles.empty_columns, "they have no numbers"),
@@ -266,6 +268,11 @@ def _find_guessed_keys(mapping_text: str) -> Iterator[str]:
             prefix = f"{header[1]}."
         elif guess := _GUESSED_KEY_REGEX.match(line):
             yield prefix + guess[1]
+
+
+def has_guessed_values(mapping_text: str) -> bool:
+    """Return whether a draft doubts that one of its columns has readings."""
+    return "observation.value" in _find_guessed_keys(mapping_text)
 
 
 def has_guessed_zone(mapping_text: str) -> bool:
@@ -406,17 +413,12 @@ def _draft_series_names(
 
 
 def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chosen_unit: str | None) -> list[str]:
-    """Draft the keys of an `[[observation]]` that read a column. `chosen_unit` is a result of `_format_chosen_unit`."""
+    """Draft the keys that say how to read a column of values. `chosen_unit` is a result of `_format_chosen_unit`."""
     name = sheet.column_names[index]
     labeled_sheet = sheet.with_plain_names()
     unit = find_column_unit(labeled_sheet, index)
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
-    lines = [
-        mark_guess(
-            f"value = {to_toml_string(name)}",
-            _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),
-        ),
-    ]
+    lines = []
     cells = sheet.distinct_column_cells(index)
     if states := find_states(sheet, index, roles.property_columns):
         lines.append(mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too"))
@@ -463,12 +465,15 @@ def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> lis
     return []
 
 
-def _doubt_readings(sheet: CsvSample, index: int, *, has_unit: bool) -> str:
+def _doubt_readings(sheet: CsvSample, index: int, *, is_chosen: bool) -> str:
     """Return why a numeric column may have flags or identifiers instead of readings, or an empty string."""
-    if not sheet.has_header and not sheet.has_rebuilt_header:
-        return "the column has no name: remove this table if it is a flag, an ID or a time"
     if re.match(r"[0-9]{1,2}:[0-9]{2}", sheet.column_names[index]):
         return "the column's name is a property, although it looks like a time: such a file needs one row for each time"
+    if is_chosen:
+        return ""
+    if not sheet.has_header and not sheet.has_rebuilt_header:
+        return "the column has no name: remove this table if it is a flag, an ID or a time"
+    has_unit = find_column_unit(sheet.with_plain_names(), index).symbol in UNIT_IRI_BY_SYMBOL
     cells = sorted(filter(None, sheet.distinct_column_cells(index)))
     has_few_values = len(cells) <= min(_MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE)
     if cells and has_few_values and not has_unit and all(cell.removeprefix("-").isdigit() for cell in cells):

@@ -248,3 +248,12 @@ def test_force_replaces_a_mapping_but_never_the_data(tmp_path, sample):
     assert mapping.read_text() == "edited"
     assert cli.run([*command, str(mapping), "--force"]) == 0
     assert 'value = "level"' in mapping.read_text()
+
+
+@pytest.mark.parametrize("columns", [(), ("door",), ("door", "level")])
+def test_column_of_flags_is_a_guess_unless_it_was_chosen(tmp_path, capsys, columns):
+    rows = [f"a,2024-05-14T10:{minute:02}:00Z,{minute % 2},{minute}.5\n" for minute in range(40)]
+    (tmp_path / "a.csv").write_text("sensor,time,door,level\n" + "".join(rows))
+    assert cli.run(["import", "draft", str(tmp_path / "a.csv"), *(f"--column={name}" for name in columns)]) == 0
+    (line,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith('value = "door"')]
+    assert ("# guess" in line) == (not columns)
