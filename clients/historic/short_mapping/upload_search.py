@@ -21,7 +21,10 @@ from .sheet import CsvSample
 Fields = dict[JsonPathSteps, Any]
 
 _MAX_INSPECTED_RECORDS: Final = 200
-_ID_NAME_REGEX: Final = re.compile(r"(?i).*(?:id|eui|serial|station|sensor|device|meter|node)")
+# Unlike the headers of tables, the keys of messages often join words without a separator, as in `chipid`.
+_ID_NAME_REGEX: Final = re.compile(
+    r"(?i)(?!.*(?:humid|valid|grid|liquid|fluid)$).*(?:id|eui|serial|station|sensor|device|meter|node)"
+)
 _FRACTION_REGEX: Final = re.compile(r"(?<=:\d\d)\.\d+")
 
 

@@ -23,6 +23,7 @@ PACKINGS = {
     "mixed": lambda id_: [{"id": id_, **MOMENTS[0]}, {"id": id_, "log": []}, {"id": id_, "log": MOMENTS[1:]}],
     "one moment each": lambda id_: [{"id": id_, "log": [moment]} for moment in MOMENTS],
     "nested": lambda id_: [{"device": {"id": id_}, "time": SENT, "rssi": -80.5, "object": {"log": MOMENTS}}],
+    "latest value": lambda id_: [{"id": id_, "humid": 55.5, "log": MOMENTS}],
     "lists": lambda id_: [[{"id": id_, **moment} for moment in MOMENTS]],
     "polls": lambda id_: [{"time": SENT, "items": [{"id": id_, **moment} for moment in MOMENTS]}],
     "gateways": lambda id_: [{"id": id_, **moment, "rx": list_gateways(moment["time"])} for moment in MOMENTS],
