@@ -96,7 +96,7 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
 def _describe_results(section: dict[str, Any]) -> str:
     """Return the end of a section's line: the outcomes of an input's elements, or the state of an alarm rule's keys."""
     if outcomes := [f"{count:,} {outcome}" for outcome, count in section.get("elements", {}).items() if count]:
-        return f"; elements: {', '.join(outcomes)}"
+        return f"; outcomes: {', '.join(outcomes)}"
     if states := [_format_counter(section, state) for state in _ALARM_STATES if section.get(state) is not None]:
         return f"; now {', '.join(states)}"
     return ""

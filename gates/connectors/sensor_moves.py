@@ -1,4 +1,8 @@
-"""The check whether a reload would give the sensors of an input in the short form other IRIs."""
+"""The check whether a reload would give the sensors of an input in the short form other IRIs.
+
+The check does not depend on what is stored. The input still runs during the check, and a register or a backfill can
+use the old IRIs before the first message arrives.
+"""
 
 from __future__ import annotations
 
