@@ -148,3 +148,15 @@ def test_ticks_have_fractions_only_if_the_values_do(page, low, high, has_fractio
     show(page, {"title": "Line", "view": "chart", "sparql": sparql})
     page.wait_for_function("() => labels.includes('15')")
     assert any("." in label for label in page.evaluate("labels")) == has_fractions
+
+
+def test_tile_grows_for_its_stacked_rows_on_a_phone_but_fits_the_screen(page):
+    page.set_viewport_size(PHONE)
+    few = ALARMS | {"title": "Few", "sparql": ALARMS["sparql"] + " LIMIT 4"}
+    plain = {"title": "Plain", "sparql": f"SELECT * {{ VALUES ?a {DIGITS} }}"}
+    show(page, *(each | {"height": 3, "view": "table"} for each in (few, ALARMS, plain)))
+    expect(page.locator(".grid.stacked")).to_have_count(2)
+    expect(table_rows(page, "Few").nth(3)).to_be_in_viewport(ratio=0.9)
+    long_box, plain_box = (tile(page, title).bounding_box() for title in ("Alarms", "Plain"))
+    assert plain_box["y"] - long_box["y"] < PHONE["height"]
+    assert plain_box["height"] == 3 * 68 + 2 * 12
