@@ -120,6 +120,18 @@ def test_device_with_an_alarm_opens_on_its_quantity_and_names_its_alarms(page, b
     ).to_have_count(2)
 
 
+def test_card_is_marked_while_its_quantity_has_an_alarm(page, broker, axe):
+    report(broker, "kiln", {"door": "CLOSED", "target": 5, "temperature": 20})
+    open_station(page, "sensor/kiln")
+    expect(card_values(page)).to_have_count(3)
+    marked = page.locator(".resource-values > :has(.badge.error) dt")
+    report(broker, "kiln", {"temperature": 95})
+    expect(marked).to_have_text(["temperature"])
+    audit_on_desktop_and_phone(page, axe, "device-alarm")
+    report(broker, "kiln", {"temperature": 20})
+    expect(marked).to_have_count(0)
+
+
 def test_legend_marks_a_device_without_values_in_the_period(browser, broker):
     report(broker, "new", {"name": "depth", "value": 1}, "panels")
     report(broker, "old", {"depth": 1, "at": "2020-01-01T00:00:00Z"}, "dated")

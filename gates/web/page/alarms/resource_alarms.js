@@ -12,9 +12,10 @@ import { LiveAlarms } from "./live_alarms.js";
 
 /** Live notices of the open alarms about a resource. The element is hidden while there are none. */
 export class ResourceAlarms {
-  /** @param onProperties Called with the IRIs of the quantities of the alarms that are open at the start. */
+  /** @param onProperties Called with the IRIs of the quantities of the open alarms, and whether it is the first call. */
   constructor(onProperties) {
     this.onProperties = onProperties;
+    this.rules = {};
     this.results = new LiveAlarms();
     // Without this notice, a failed subscription would look as if the resource had no open alarms.
     this.problemNotice = createProblemNotice(this.results);
@@ -24,12 +25,15 @@ export class ResourceAlarms {
   }
 
   async reportProperties() {
-    if (this.hasReportedProperties || !this.results.hasResults) return;
-    this.hasReportedProperties = true; // a later alarm must not replace the chart that the user is reading
-    const names = this.results.rows().map(({ rule }) => shortName(rule.value));
-    if (names.length === 0) return;
-    const { rules } = await getJson(paths.alarms).catch(() => ({ rules: {} }));
-    this.onProperties(names.flatMap(name => rules[name]?.properties ?? []));
+    if (!this.results.hasResults) return;
+    const listNames = () => this.results.rows().map(({ rule }) => shortName(rule.value));
+    if (listNames().some(name => !this.rules[name])) {
+      ({ rules: this.rules } = await getJson(paths.alarms).catch(() => ({ rules: this.rules })));
+    }
+    // An alarm may have cleared during the request, so the names are read again.
+    const properties = listNames().flatMap(name => this.rules[name]?.properties ?? []);
+    this.onProperties(properties, !this.hasReportedProperties);
+    this.hasReportedProperties = true;
   }
 
   /** Subscribe to the alarms about a resource, unless the broker has no alarm rule. */

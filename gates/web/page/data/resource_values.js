@@ -48,6 +48,7 @@ export class ResourceValues {
     this.iri = iri;
     this.getName = getName;
     this.resultsByQuery = new Map();
+    this.alarmProperties = [];
     this.decimals = new SteadyDecimals();
     this.repeatingProperties = null; // those that have had the value of the latest reading since the page was opened
     const click = ({ target }) => {
@@ -77,6 +78,12 @@ export class ResourceValues {
     );
     for (const [sparql, results] of previous) if (!this.resultsByQuery.has(sparql)) results.stop();
     this.render();
+  }
+
+  /** Mark the cards of the quantities with these IRIs as having an open alarm. */
+  markAlarms(properties) {
+    this.alarmProperties = properties;
+    if (this.latest) this.render();
   }
 
   subscribe(sparql) {
@@ -150,6 +157,8 @@ export class ResourceValues {
     const attributes = { class: "quiet needs-update", "data-property": property }; // the list handles the click
     const text = this.decimals.format(property ?? name, value);
     const changeButton = this.findEditableRow(property) && iconButton("Pencil", `Change ${name}`, null, attributes);
+    const iris = series ? series.dimensions.map(({ term }) => term?.value) : [property];
+    const hasAlarm = iris.some(iri => this.alarmProperties.includes(iri));
     return el(
       "div",
       {},
@@ -165,6 +174,7 @@ export class ResourceValues {
         {},
         el("strong", { class: isNumber ? "" : "is-text" }, limitText(text)),
         ` ${termText(unit)} `,
+        hasAlarm && el("span", { class: "badge error" }, "Alarm"),
         el("small", {}, error || note || termText(time)),
       ),
     );

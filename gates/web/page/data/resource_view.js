@@ -101,7 +101,11 @@ export class ResourceView {
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();
-    this.alarms = new ResourceAlarms(properties => this.recordedHistories.prefer(properties));
+    this.alarms = new ResourceAlarms((properties, isFirst) => {
+      this.values.markAlarms(properties);
+      // A later alarm must not replace the chart that the user is reading.
+      if (isFirst && properties.length > 0) this.recordedHistories.prefer(properties);
+    });
     this.validation = new ResourceValidation(this.properties, this.references);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
