@@ -79,6 +79,7 @@ def test_narrow_table_shows_a_current_age_and_a_wide_one_the_time(page):
     page.reload()
     show(page, ALARMS | {"width": 12})
     row = table_rows(page, "Alarms").first
+    assert "Europe/Oslo" in row.locator("time").get_attribute("title")
     page.set_viewport_size(PHONE)
     expect(row.locator("time")).to_have_text("12 min ago")
     page.clock.fast_forward("05:00")

@@ -1,10 +1,10 @@
 // The dialog that chooses a fixed period as a dashboard's time range.
 
-import { DAY_MS, LOCAL_TIME_ZONE, formatPeriod, measureRange, parsePeriod } from "../history/time_ranges.js";
+import { DAY_MS, formatPeriod, measureRange, parsePeriod } from "../history/time_ranges.js";
 import { field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
-import { formatDateTime } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatDateTime } from "../ui/format.js";
 
 const MAX_INPUT_TIME = "9999-12-30T00:00";
 // Each has a title, and a function from today's year, month and day to the first day and the day after the last.

@@ -3,7 +3,7 @@
 import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
-import { formatNumber } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatNumber } from "../ui/format.js";
 import { AGGREGATES, HELD_AGGREGATES, METER_AGGREGATES, WHOLE_RANGE } from "./aggregates.js";
 import { CALENDAR_INTERVALS, findIntervalEnd } from "./calendar_intervals.js";
 import { markCoverage } from "./coverage.js";
@@ -11,7 +11,7 @@ import { IntervalReader, MAX_REREAD_DELAY_MS, deleteFrom } from "./interval_read
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
 import { Pacer } from "./pacer.js";
 import { Recency, summarizeRecency } from "./recency.js";
-import { LOCAL_TIME_ZONE, MINUTE_MS, parsePeriod } from "./time_ranges.js";
+import { MINUTE_MS, parsePeriod } from "./time_ranges.js";
 
 const MAX_INTERVALS = 10_000;
 const MAX_GROWTH = 2; // a whole history that has grown by this factor is loaded again, with longer intervals

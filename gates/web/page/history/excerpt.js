@@ -13,10 +13,11 @@
 import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
+import { LOCAL_TIME_ZONE } from "../ui/format.js";
 import { IntervalReader, deleteFrom } from "./interval_reader.js";
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
 import { findSilenceLimit, findUsualSpacing } from "./recency.js";
-import { DAY_MS, LOCAL_TIME_ZONE, chooseInterval } from "./time_ranges.js";
+import { DAY_MS, chooseInterval } from "./time_ranges.js";
 
 const STATE_AGGREGATES = { aggregates: "count,min,max,weighted_mean", fill: "previous" };
 const MAX_KEY_PARAMETER_BYTES = 7000; // nginx refuses a request line of more than 8 KB by default

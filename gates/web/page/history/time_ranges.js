@@ -8,7 +8,6 @@ import { formatDateTime } from "../ui/format.js";
 
 export const [SECOND_MS, MINUTE_MS, HOUR_MS] = [1000, 60_000, 3_600_000];
 export const DAY_MS = 24 * HOUR_MS;
-export const LOCAL_TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 export const ALL_TIME = "all";
 /** The ranges that the page offers. A dashboard's file can have any other duration. */
 export const TIME_RANGES = [

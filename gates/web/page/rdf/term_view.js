@@ -4,7 +4,7 @@
 import { setCuttableText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
-import { formatDateTime, limitText } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatDateTime, limitText } from "../ui/format.js";
 import { routeHref } from "../ui/router.js";
 import { cachedLabel, requestLabel } from "./labels.js";
 import { splitIri } from "./prefixes.js";
@@ -54,7 +54,10 @@ export function renderTerm(term, maxLength = MAX_CELL_CHARACTERS) {
   const lang = term["xml:lang"];
   const language = lang ? { lang, dir: term["its:dir"] ?? "auto" } : {};
   if (text.length > maxLength) return renderLongText(text, maxLength, language);
-  return el(termToTimestamp(term) === null ? "span" : "time", { title: serializeTerm(term), ...language }, text);
+  const title = serializeTerm(term);
+  if (termToTimestamp(term) === null) return el("span", { title, ...language }, text);
+  const zoneNote = TIME_WITH_ZONE.test(term.value) ? `\nShown in your time zone, ${LOCAL_TIME_ZONE}` : "";
+  return el("time", { title: title + zoneNote }, text);
 }
 
 /** Render a term in N-Triples syntax, with full IRIs, datatypes and language tags. */

@@ -1,5 +1,7 @@
 // Numbers, times and names as the page shows them. Numbers have a decimal point, as in SPARQL, and times are local.
 
+export const LOCAL_TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
 const WHOLE_OR_ROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: 2 });
 const SMALL = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
 const MAX_TEXT_CHARACTERS = 500;
