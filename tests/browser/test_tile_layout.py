@@ -66,7 +66,7 @@ def test_cells_stack_so_that_none_is_covered_and_the_last_row_can_be_reached(pag
     assert not any(overlap(a, b) for a, b in combinations(boxes, 2))
     assert all(overlap(box, row_box) for box in boxes)
     assert find_violations(page, axe) == []
-    grid.evaluate("node => { node.scrollTop = node.scrollHeight }")
+    grid.evaluate("node => { node.scrollIntoView(false); node.scrollTop = node.scrollHeight }")
     expect(rows.last.locator("td").nth(3)).to_have_text("99")
     expect(rows.last).to_be_in_viewport(ratio=0.9)
     for direction in ("ascending", "descending"):
@@ -157,6 +157,7 @@ def test_tile_grows_for_its_stacked_rows_on_a_phone_but_fits_the_screen(page):
     plain = {"title": "Plain", "sparql": f"SELECT * {{ VALUES ?a {DIGITS} }}"}
     show(page, *(each | {"height": 3, "view": "table"} for each in (few, ALARMS, plain)))
     expect(page.locator(".grid.stacked")).to_have_count(2)
+    tile(page, "Few").evaluate("node => node.scrollIntoView(false)")
     expect(table_rows(page, "Few").nth(3)).to_be_in_viewport(ratio=0.9)
     long_box, plain_box = (tile(page, title).bounding_box() for title in ("Alarms", "Plain"))
     assert plain_box["y"] - long_box["y"] < PHONE["height"]
