@@ -34,7 +34,7 @@ from triplewire.clients.historic.sources.unpacked import open_source_file, open_
 from .record_search import RecordList, find_records
 from .roles import is_missing_value_marker
 from .sheet import CsvSample
-from .upload_search import find_upload_path, select_upload_fields
+from .upload_search import add_upload_rows, find_upload_path, read_messages_with_lists, select_upload_fields
 
 _FIRST_ROWS: Final = 1000
 _MAX_SAMPLED_VALUES: Final = 300_000
@@ -133,13 +133,15 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
     metadata: tuple[tuple[str, str], ...] = ()
     if source.format != "parquet":
         documents, encoding = _read_first_documents(files, source.format)
-        records = _choose_records(documents[:_MAX_SEARCHED_LINES], source.format, files[0])
-        if source.format == "jsonl" and (list_path := find_upload_path(documents)) is not None:
-            source = replace(source, each=format_json_path(list_path).removeprefix("$."))
+        records = _choose_records(documents, source.format, files[0])
         iterator = format_json_path(records.iterator) if source.format == "json" else ""
         source = replace(source, iterator=iterator, encoding=encoding)
         if records.iterator and isinstance(documents[0], dict):
             metadata = tuple((name, value) for name, value in documents[0].items() if isinstance(value, str))
+    messages = read_messages_with_lists(files, source.encoding) if source.format == "jsonl" else []
+    list_path = find_upload_path(messages)
+    if list_path is not None:
+        source = replace(source, each=format_json_path(list_path).removeprefix("$."))
     rows: list[dict[JsonPathSteps, Any]] = []
     row_files: set[Path] = set()
     value_count = 0
@@ -157,7 +159,8 @@ def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
                 rows += [fields for _, fields in islice(later_rows, _FIRST_ROWS)]
             row_files.add(file)
     upload_paths: list[JsonPathSteps] = []
-    if source.each:
+    if list_path is not None:
+        add_upload_rows(rows, messages, list_path)
         rows, upload_paths = select_upload_fields(rows)
     sheet = _build_table(rows, source, records, files[0])
     # A file with a single record is one message of a sensor, so its name is not the sensor's.
@@ -188,6 +191,8 @@ def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any
         text, encoding = _read_text(file, format_)
         encodings.append(encoding)
         for part in re.split(r"[\r\n]+", text) if format_ == "jsonl" else [text]:
+            if len(documents) == _MAX_SEARCHED_LINES:
+                break
             try:
                 documents.append(parse_json(part))
             except json.JSONDecodeError as error:

@@ -6,14 +6,20 @@ A list with times need not be an upload. A LoRaWAN message lists the gateways th
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
+from triplewire.clients.historic.plain.evaluation import select_json_values
+from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import flatten_record, format_cell, label_fields
+from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS
 from triplewire.clients.historic.plan import MESSAGE_FIELD
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.missing import parse_finite_number
+from triplewire.clients.historic.sources.unpacked import open_source_file
 
 from .drafted_times import list_time_candidates
 from .sheet import CsvSample
@@ -21,11 +27,53 @@ from .sheet import CsvSample
 Fields = dict[JsonPathSteps, Any]
 
 _MAX_INSPECTED_RECORDS: Final = 200
+# An import reports any later uploads that its mapping does not read.
+_MAX_SCANNED_BYTES: Final = 1 << 30
+_MAX_PARSED_BYTES: Final = 8 << 20
+_MAX_NAME_BYTES: Final = 100
+_LIST_START_REGEX: Final = re.compile(rb"\[\s*[\[{]")
 # Unlike the headers of tables, the keys of messages often join words without a separator, as in `chipid`.
 _ID_NAME_REGEX: Final = re.compile(
     r"(?i)(?!.*(?:humid|valid|grid|liquid|fluid)$).*(?:id|eui|serial|station|sensor|device|meter|node)"
 )
 _FRACTION_REGEX: Final = re.compile(r"(?<=:\d\d)\.\d+")
+
+
+def read_messages_with_lists(files: Sequence[Path], encoding: str) -> list[Any]:
+    """Parse the first lines that have a list of records, for each name of such a list.
+
+    A device may upload only after an outage, so the search goes far beyond a draft's sample.
+    """
+    messages = []
+    counts_by_name = Counter[bytes]()
+    parsed_bytes = 0
+    for line in _scan_lines_with_lists(files):
+        names = {_find_name_before(line, match.start()) for match in _LIST_START_REGEX.finditer(line)}
+        if any(counts_by_name[name] < _MAX_INSPECTED_RECORDS for name in names):
+            counts_by_name.update(names)
+            with suppress(ValueError):
+                messages.append(parse_json(line.decode(encoding, "replace").removeprefix("\ufeff")))
+            parsed_bytes += len(line)
+            if parsed_bytes > _MAX_PARSED_BYTES:
+                break
+    return messages
+
+
+def _scan_lines_with_lists(files: Sequence[Path]) -> Iterator[bytes]:
+    scanned_bytes = 0
+    for file in files:
+        with open_source_file(file) as (stream, _):
+            while block := stream.read(1 << 20) + stream.readline(MAX_JSON_DOCUMENT_CHARS):
+                if b"[" in block:
+                    yield from filter(_LIST_START_REGEX.search, block.splitlines())
+                scanned_bytes += len(block)
+                if scanned_bytes > _MAX_SCANNED_BYTES:
+                    return
+
+
+def _find_name_before(line: bytes, offset: int) -> bytes:
+    """Return the last quoted text before an offset."""
+    return line[max(0, offset - _MAX_NAME_BYTES) : offset].rpartition(b'"')[0].rpartition(b'"')[2]
 
 
 def find_upload_path(messages: Sequence[Any]) -> JsonPathSteps | None:
@@ -68,6 +116,18 @@ def _find_time_paths(records: Sequence[Fields]) -> list[JsonPathSteps]:
     cells = tuple(tuple(format_cell(record.get(path)) for path in paths) for record in records)
     candidates = list_time_candidates(CsvSample(",", "utf-8", label_fields(paths), first_data_rows=cells))
     return [paths[index] for candidate in candidates for index in candidate.indexes]
+
+
+def add_upload_rows(rows: list[Fields], messages: Sequence[Any], path: JsonPathSteps) -> None:
+    """Add rows from the uploads among some messages to a sample, if the sample ends before the first upload."""
+    if not all(map(_is_single_message, rows)):
+        return
+    for message in messages:
+        match select_json_values(message, path):
+            case [list(elements)]:
+                envelope = flatten_record({MESSAGE_FIELD: message})
+                records = [element for element in elements if isinstance(element, dict | list)]
+                rows.extend(flatten_record(record) | envelope for record in records[:_MAX_INSPECTED_RECORDS])
 
 
 def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[JsonPathSteps]]:

@@ -7,6 +7,7 @@ from support.drafts import list_readings, preview_draft
 
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.short_mapping import record_sample
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 
 TIMES = [f"2024-05-14T1{hour}:00:00Z" for hour in range(3)]
@@ -61,3 +62,16 @@ def test_each_that_cannot_apply_is_refused(tmp_path, path, each):
         observation = [{{ property = "level", value = "level" }}]""")
     with pytest.raises(MappingError, match="each"):
         read_mapping(tmp_path / "mapping.toml")
+
+
+@pytest.mark.parametrize("packing", ["uploads", "lists"])
+@pytest.mark.parametrize("has_gateways", [False, True])
+def test_draft_reads_an_upload_that_comes_after_its_sample(tmp_path, monkeypatch, packing, has_gateways):
+    monkeypatch.setattr(record_sample, "_MAX_SAMPLED_VALUES", 300)
+    monkeypatch.setattr(record_sample, "_MAX_SEARCHED_CHARS", 1000)
+    gateways = {"rx": list_gateways(SENT)} if has_gateways else {}
+    ids = [f"s{number}" for number in range(100)]
+    singles = [{"id": id_, **moment, **gateways} for id_ in ids for moment in MOMENTS]
+    path = write_lines(tmp_path, singles + PACKINGS[packing]("late"))
+    expected = [(id_, "level", moment["time"], moment["level"], "") for id_ in [*ids, "late"] for moment in MOMENTS]
+    assert list_readings(preview_draft(path)) == sorted(expected)
