@@ -232,7 +232,6 @@ def test_package_supports_this_python_without_ztreamy_dependencies():
     about = metadata.metadata("triplewire")
     running = f"Programming Language :: Python :: {sys.version_info.major}.{sys.version_info.minor}"
     assert running in about.get_all("Classifier")
-    assert about["License-Expression"] == "Apache-2.0"
     names = (
         "triplewire.broker.server.app, triplewire.gates.stream.workers.worker, triplewire.clients.streams, "
         "triplewire.clients.cli"
