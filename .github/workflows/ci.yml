@@ -70,7 +70,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: b04079c03f02b1a74725381056de7545086a1e7b # 0.8.0
+          ref: c1a3459e4d6382459e87aa6613ae2a3910332f81 # 0.8.0
           path: release
       - name: Install the last release
         working-directory: release
