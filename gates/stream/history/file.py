@@ -61,6 +61,7 @@ class HistoryFile:
         # Held during an append and during the last step of a rewrite.
         self._lock = threading.Lock()
         self._has_partial_record = False
+        self._needs_folder_sync = False
         self._is_closed = False
         guard_file(self)
 
@@ -105,7 +106,7 @@ class HistoryFile:
             self.size_bytes += len(data)
 
     def sync(self) -> None:
-        """Flush the appended records to disk, so that they survive a power loss.
+        """Flush the appended records and the last rewrite to disk, so that they survive a power loss.
 
         Raises:
             StoreError: The disk has failed.
@@ -117,11 +118,16 @@ class HistoryFile:
                 fsync_descriptor(fd)
             finally:
                 os.close(fd)
+            if self._needs_folder_sync:
+                fsync_folder(self.path.parent)
+                self._needs_folder_sync = False
         except OSError as error:
             raise _to_store_error(self.path, error) from error
 
     def rewrite(self, contents: HistoryContents, offset: int) -> None:
         """Replace the first `offset` bytes of the file by `contents`, preserving the records appended since.
+
+        The caller must then call `sync`.
 
         Raises:
             StoreError: The disk is full or has failed. The file is unchanged.
@@ -145,8 +151,7 @@ class HistoryFile:
                 self.size_bytes = os.fstat(fd).st_size
                 self._fd = fd
                 self._has_partial_record = False
-            fsync_descriptor(fd)
-            fsync_folder(self.path.parent)
+            self._needs_folder_sync = True
         except OSError as error:
             draft.unlink(missing_ok=True)
             raise _to_store_error(self.path, error) from error

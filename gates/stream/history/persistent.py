@@ -7,7 +7,8 @@ A rewrite drops only events that were evicted some time ago. The next start thus
 and recognizes them if a publisher that got no response sends them again (`evicted.py`).
 
 If writing fails, events are rejected. A failed append can simply be retried. After a failed sync the state of
-the file is unknown, so all retained events are written to a new file before more are accepted.
+the file is unknown, so all retained events are written to a new file before more are accepted. Each rejected event
+leads to another attempt.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from pathlib import Path
 from uuid import uuid4
 
@@ -34,6 +36,18 @@ _FSYNC_INTERVAL_S = 1.0
 _REWRITE_DELAY_S = 15.0  # longer than the request of a continuous publisher
 # A rewrite that saves less is not worth its cost.
 MIN_FILE_REWRITE_SAVINGS_BYTES = 64 * 1024
+
+
+@dataclass
+class _SyncFailure:
+    """A failed sync, and the contents of the file that will replace the unreliable one.
+
+    The event loop sets `contents` when it first rejects an event. It accepts none until the failure has ended, so the
+    contents stay complete for all attempts.
+    """
+
+    description: str
+    contents: HistoryContents | None = None
 
 
 class PersistentHistory(StreamHistory):
@@ -60,11 +74,12 @@ class PersistentHistory(StreamHistory):
         self.source_id = config.source_id or contents.source_id
         self.restore_entries(contents.entries, contents.last_event_number)
         self._sync_interval_s = sync_interval_s
+        # A snapshot has the contents of a compacted file, and how many bytes of the old file they replace.
         self._pending_rewrite_snapshot: tuple[HistoryContents, int] | None = None
         self._rewrite_delay_s = rewrite_delay_s
         self._delayed_rewrite_snapshot: tuple[HistoryContents, int] | None = None
         self._rewrite_due_at = 0.0
-        self._sync_error: StoreError | None = None
+        self._sync_failure: _SyncFailure | None = None
         self._append_error = ""
         self._file_changed_event = threading.Event()
         self._closing_event = threading.Event()
@@ -82,11 +97,9 @@ class PersistentHistory(StreamHistory):
         entries = [*entries]
         persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
         if persistent_entries:
-            if (sync_error := self._sync_error) is not None:
-                self._delayed_rewrite_snapshot = None  # Its offset will not fit the new file.
-                self._pending_rewrite_snapshot = self._pending_rewrite_snapshot or self._snapshot_for_file_rewrite()
-                self._file_changed_event.set()
-                raise StoreError(sync_error.description)
+            if (failure := self._sync_failure) is not None:
+                self._request_recovery(failure)
+                raise StoreError(failure.description)
             self._append_to_file(persistent_entries)
         super().add(entries)
         if persistent_entries:
@@ -96,12 +109,14 @@ class PersistentHistory(StreamHistory):
     @property
     def last_persistence_error(self) -> str:
         """The error of the most recent attempt to persist events, or "" if it succeeded."""
-        sync_error = self._sync_error
-        return sync_error.description if sync_error is not None else self._append_error
+        failure = self._sync_failure
+        return failure.description if failure is not None else self._append_error
 
     def close(self) -> None:
         """Sync and close the file. This method is idempotent."""
         if not self._closing_event.is_set():
+            if (failure := self._sync_failure) is not None:
+                self._request_recovery(failure)
             self._closing_event.set()
             self._file_changed_event.set()
             self._file_sync_thread.join()
@@ -122,7 +137,7 @@ class PersistentHistory(StreamHistory):
             retained_bytes = self.size_bytes + RECORD_HEADER_BYTES * len(self)
             if self._file.size_bytes <= 2 * retained_bytes + MIN_FILE_REWRITE_SAVINGS_BYTES:
                 return
-            self._delayed_rewrite_snapshot = self._snapshot_for_file_rewrite()
+            self._delayed_rewrite_snapshot = (self._copy_contents(), self._file.size_bytes)
             self._rewrite_due_at = time.monotonic() + self._rewrite_delay_s
         contents, offset = self._delayed_rewrite_snapshot
         if (
@@ -133,22 +148,35 @@ class PersistentHistory(StreamHistory):
             self._pending_rewrite_snapshot = self._delayed_rewrite_snapshot
             self._delayed_rewrite_snapshot = None
 
-    def _snapshot_for_file_rewrite(self) -> tuple[HistoryContents, int]:
-        """Return the contents for a compacted history file, and how many bytes of the old file they replace."""
-        return HistoryContents(self.source_id, list(self), self.last_event_number), self._file.size_bytes
+    def _request_recovery(self, failure: _SyncFailure) -> None:
+        # The offsets of these snapshots will not fit the new file.
+        self._delayed_rewrite_snapshot = None
+        self._pending_rewrite_snapshot = None
+        if failure.contents is None:
+            failure.contents = self._copy_contents()
+        self._file_changed_event.set()
+
+    def _copy_contents(self) -> HistoryContents:
+        return HistoryContents(self.source_id, list(self), self.last_event_number)
 
     def _run_sync_and_rewrite_loop(self) -> None:
-        while not self._closing_event.is_set():
+        is_closing = False
+        while not is_closing:
             self._file_changed_event.wait()
             self._closing_event.wait(self._sync_interval_s)
             self._file_changed_event.clear()
+            # This is read before the sync, so that the last sync begins after the last event.
+            is_closing = self._closing_event.is_set()
             try:
-                self._rewrite_file_if_requested()
-                self._sync_file_to_disk()
+                if self._sync_failure is None:
+                    self._rewrite_file_if_requested()
+                    self._file.sync()
+                else:
+                    self._recover_if_requested(self._sync_failure)
+            except StoreError as error:
+                self._record_sync_failure(error.description)
             except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
-                _log.exception("failed to maintain the replay buffer of stream %s", self.name)
-                self._sync_error = StoreError(f"cannot persist the replay buffer: {error!r:.200}")
-                self._pending_rewrite_snapshot = None
+                self._record_sync_failure(f"cannot persist the replay buffer: {error!r:.200}")
 
     def _rewrite_file_if_requested(self) -> None:
         if self._pending_rewrite_snapshot is not None:
@@ -156,20 +184,20 @@ class PersistentHistory(StreamHistory):
                 self._file.rewrite(*self._pending_rewrite_snapshot)
             except StoreError as error:
                 # The old file remains valid, and the next event requests another rewrite.
-                if self._sync_error is None:
-                    _log.warning("%s", error)
-            else:
-                if self._sync_error is not None:
-                    _log.info("the replay buffer of stream %s is being persisted again", self.name)
-                self._sync_error = None
+                _log.warning("%s", error)
             self._pending_rewrite_snapshot = None
 
-    def _sync_file_to_disk(self) -> None:
-        try:
+    def _recover_if_requested(self, failure: _SyncFailure) -> None:
+        if failure.contents is not None:
+            self._file.rewrite(failure.contents, self._file.size_bytes)
             self._file.sync()
-        except StoreError as error:
-            if self._sync_error is None:
-                _log.exception("cannot persist the replay buffer of stream %s", self.name)
-            self._sync_error = error
-            # A rewrite that was requested earlier would lose the events added since.
-            self._pending_rewrite_snapshot = None
+            self._sync_failure = None
+            _log.info("the replay buffer of stream %s is being persisted again", self.name)
+
+    def _record_sync_failure(self, description: str) -> None:
+        if self._sync_failure is None:
+            _log.exception("cannot persist the replay buffer of stream %s", self.name)
+            self._sync_failure = _SyncFailure(description)
+        else:
+            # A new object would drop a request that arrived during the failed attempt.
+            self._sync_failure.description = description

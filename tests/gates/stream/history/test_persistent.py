@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import errno
 import os
+import queue
 import random
 import subprocess
 import sys
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -20,6 +22,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history import file as history_file
+from triplewire.gates.stream.history import persistent
 from triplewire.gates.stream.history.file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
 from triplewire.gates.stream.history.persistent import MIN_FILE_REWRITE_SAVINGS_BYTES, PersistentHistory
 
@@ -164,33 +167,114 @@ def test_event_is_rejected_if_write_fails(path, monkeypatch):
     history.close()
 
 
-def test_events_are_rejected_after_failed_sync_until_file_is_rewritten(path, monkeypatch, caplog):
-    history = open_history(path)
+class SteppedSyncs:
+    """A replacement for `os.fsync` in which a history's thread waits for the test's outcome, until `repair`."""
 
-    def broken(fd):
-        raise OSError(errno.EIO, "Input/output error")
+    def __init__(self, monkeypatch):
+        self.last_synced_size = 0
+        self._calls = queue.SimpleQueue()
+        self._outcomes = queue.SimpleQueue()
+        self._is_repaired = False
+        self._fsync = os.fsync
+        monkeypatch.setattr(os, "fsync", self)
 
-    with monkeypatch.context() as patched:
-        patched.setattr(history_file.os, "fsync", broken)
-        add(history, 1)
-        wait_until(lambda: history.last_persistence_error)
-        for _ in range(3):
-            with pytest.raises(StoreError, match="Input/output error"):
-                add(history, 2)
-            wait_until(lambda: history._pending_rewrite_snapshot is None)
-        history.add([StreamEntry(2, create_command_event(HEARTBEAT_COMMAND, "t"), 1.0)])
-        inode = path.stat().st_ino
+    def __call__(self, fd):
+        self.last_synced_size = os.fstat(fd).st_size
+        if not self._is_repaired and threading.current_thread().name.startswith("history of"):
+            self._calls.put(fd)
+            if error := self._outcomes.get(timeout=90):
+                raise error
+        self._fsync(fd)
+
+    def wait_for_call(self):
+        self._calls.get(timeout=90)
+
+    def succeed(self):
+        self._outcomes.put(None)
+
+    def fail(self):
+        self._outcomes.put(OSError(errno.EIO, "Input/output error"))
+
+    def repair(self):
+        self._is_repaired = True
+
+
+def assert_rejected(history, number):
     with pytest.raises(StoreError, match="Input/output error"):
+        add(history, number)
+
+
+def read_ids(path):
+    with closing(open_history(path)) as history:
+        return ids(history)
+
+
+@pytest.mark.parametrize("failing_step", range(3), ids=["draft", "file", "folder"])
+def test_event_that_is_rejected_during_a_failing_recovery_causes_another(path, monkeypatch, caplog, failing_step):
+    with closing(open_history(path)) as history, path.open("rb") as first_file:
+        syncs = SteppedSyncs(monkeypatch)
+        add(history, 1)
+        syncs.wait_for_call()
+        syncs.fail()
+        wait_until(lambda: history.last_persistence_error)
+        assert_rejected(history, 2)
+        history.add([StreamEntry(2, create_command_event(HEARTBEAT_COMMAND, "t"), 1.0)])
+        for _ in range(failing_step):
+            syncs.wait_for_call()
+            syncs.succeed()
+        syncs.wait_for_call()
+        assert_rejected(history, 3)
+        syncs.repair()
+        syncs.fail()
+        wait_until(lambda: not history.last_persistence_error)
+        assert path.stat().st_ino != os.fstat(first_file.fileno()).st_ino
         add(history, 3)
-    wait_until(lambda: not history.last_persistence_error)
-    assert path.stat().st_ino != inode
-    add(history, 3)
-    assert ids(history) == ["e1", "e3"]
-    history.close()
-    reopened = open_history(path)
-    assert ids(reopened) == ["e1", "e3"]
-    reopened.close()
+        assert ids(history) == ["e1", "e3"]
+    assert read_ids(path) == ["e1", "e3"]
     assert [record.levelname for record in caplog.records] == ["ERROR"]
+
+
+def test_close_after_a_failed_sync_writes_all_accepted_events_again(path, monkeypatch):
+    with closing(open_history(path)) as history:
+        syncs = SteppedSyncs(monkeypatch)
+        add(history, 1)
+        syncs.wait_for_call()
+        add(history, 2)
+        path.write_bytes(bytes(path.stat().st_size))  # After a failed sync, the file can have any content.
+        syncs.repair()
+        syncs.fail()
+        wait_until(lambda: history.last_persistence_error)
+    assert read_ids(path) == ["e1", "e2"]
+
+
+def test_failed_sync_of_a_compacted_file_is_reported_although_the_next_sync_succeeds(path, monkeypatch):
+    with closing(open_history(path, history_items=10)) as history:
+        syncs = SteppedSyncs(monkeypatch)
+        history.add([StreamEntry(number, item(f"e{number}"), history.clock()) for number in range(1, 1001)])
+        syncs.wait_for_call()
+        syncs.succeed()  # the draft, before it replaces the file
+        syncs.wait_for_call()
+        syncs.repair()
+        syncs.fail()
+        wait_until(lambda: history.last_persistence_error)
+        assert_rejected(history, 1001)
+
+
+@pytest.mark.parametrize("rewrite_delay_s", [0.0, 3600.0], ids=["requested", "delayed"])
+def test_compaction_from_before_a_failed_sync_is_not_applied_to_the_recovered_file(path, monkeypatch, rewrite_delay_s):
+    with closing(open_history(path, history_items=10, rewrite_delay_s=rewrite_delay_s)) as history:
+        syncs = SteppedSyncs(monkeypatch)
+        add(history, 1)
+        syncs.wait_for_call()
+        add(history, *range(2, 1001))
+        syncs.repair()
+        syncs.fail()
+        wait_until(lambda: history.last_persistence_error)
+        assert_rejected(history, 1001)
+        wait_until(lambda: not history.last_persistence_error)
+        monkeypatch.setattr(persistent, "MIN_REMEMBERED_EVENTS", 1)  # This ends the delay.
+        add(history, 1001)
+    assert read_ids(path)[-10:] == [f"e{number}" for number in range(992, 1002)]
 
 
 def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
@@ -218,6 +302,25 @@ def test_close_syncs_file_and_is_idempotent(path, monkeypatch):
     history.close()
     history.close()
     assert synced
+
+
+def test_close_during_a_sync_also_syncs_the_events_that_were_added_since(path, monkeypatch):
+    history = open_history(path)
+    syncs = SteppedSyncs(monkeypatch)
+    add(history, 1)
+    syncs.wait_for_call()
+    add(history, 2)
+    join = threading.Thread.join
+
+    def end_sync_and_join(thread):
+        syncs.repair()
+        syncs.succeed()
+        join(thread)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(threading.Thread, "join", end_sync_and_join)
+        history.close()
+    assert syncs.last_synced_size == path.stat().st_size
 
 
 @pytest.mark.slow

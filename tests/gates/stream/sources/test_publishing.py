@@ -58,7 +58,11 @@ async def test_retrying_a_failed_publish_stops_when_the_stream_closes(tmp_path, 
     monkeypatch.setattr(joined_source, "_STORE_ERROR_RETRY_S", 0.001)
     config = StreamConfig(keep=True)
     target = open_stream("events", config, asyncio.get_running_loop(), folder=tmp_path, heartbeat_after_s=0.0)
-    monkeypatch.setattr(target.history, "_sync_error", StoreError("the disk failed"))
+
+    def broken(*_):
+        raise StoreError("the disk failed")
+
+    monkeypatch.setattr(file.HistoryFile, "append", broken)
     waiting = asyncio.create_task(publish_with_retry(target, [item("e1")], "us"))
     await run_ready_tasks()
     assert not waiting.done()
