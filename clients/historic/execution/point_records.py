@@ -21,8 +21,6 @@ from .records import (
 )
 from .statements import QuadColumns, build_report_columns
 
-"""The further columns of a point's record, which sort in the order of the source's rows under any partitioning."""
-
 
 def build_point_record(mapping: PointMapping, quads: Sequence[QuadColumns]) -> SubjectQuadsColumns | None:
     """Return the record with the point of the subject that has `quads`, or None if the subject is no observation."""

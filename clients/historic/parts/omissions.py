@@ -17,7 +17,11 @@ from triplewire.clients.historic.sources.table import (
     RAW_TEXT_COLUMN,
     SourceTable,
 )
-from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN, describe_unread_lists
+from triplewire.clients.historic.sources.unread_lists import (
+    RECORD_LIST_PATTERN,
+    build_listed_value_pattern,
+    describe_unread_lists,
+)
 
 from .report import MappingReport
 
@@ -53,7 +57,10 @@ class OmissionCounter:
             are_missing.append(is_mapped & value.isNull())
         has_unread_list = F.lit(False)
         if fields and source.format == "jsonl":
-            has_unread_list = F.array_min(F.array(*are_missing)) & F.col(RAW_TEXT_COLUMN).rlike(RECORD_LIST_PATTERN)
+            text = F.col(RAW_TEXT_COLUMN)
+            lacks_all_values = F.array_min(F.array(*are_missing))
+            has_listed_value = is_mapped & text.contains("[") & text.rlike(build_listed_value_pattern(fields.values()))
+            has_unread_list = (lacks_all_values & text.rlike(RECORD_LIST_PATTERN)) | has_listed_value
         counts = [F.count_if(condition) for condition in (~is_accepted, has_unread_list, *are_missing)]
         observation = Observation()
         self._observations.append((observation, list(fields)))

@@ -36,7 +36,11 @@ from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.local_files import list_local_files
 from triplewire.clients.historic.sources.prepared import prepare_local_sources
-from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN, describe_unread_lists
+from triplewire.clients.historic.sources.unread_lists import (
+    RECORD_LIST_PATTERN,
+    build_listed_value_pattern,
+    describe_unread_lists,
+)
 
 from .evaluation import RowEvaluator, SourceMapper
 from .local_folder import LocalFolder
@@ -154,14 +158,15 @@ class _Run:
             field.name: field for inputs in mapper.rules_by_inputs for field in inputs if not field.concatenated_parts
         }
         self._missing_cells.update(dict.fromkeys(fields, 0))  # The report lists them in the mapping's order.
+        listed_value_pattern = build_listed_value_pattern(fields.values())
         for row in rows:
             if row.fault is not None:
                 continue
             evaluator = RowEvaluator(mapper, row.cells)
             missing_names = [name for name, field in fields.items() if not evaluator.read_values(field)]
             self._missing_cells.update(missing_names)
-            lacks_all_values = bool(fields) and len(missing_names) == len(fields)
-            if lacks_all_values and source.format == "jsonl" and re.search(RECORD_LIST_PATTERN, row.text):
+            pattern = RECORD_LIST_PATTERN if len(missing_names) == len(fields) else listed_value_pattern
+            if fields and source.format == "jsonl" and re.search(pattern, row.text):
                 self._unread_list_count += 1
 
     def build_report(self) -> MappingReport:

@@ -20,6 +20,7 @@ from triplewire.clients.historic.plan import MESSAGE_FIELD
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.missing import parse_finite_number
 from triplewire.clients.historic.sources.unpacked import open_source_file
+from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN
 
 from .drafted_times import list_time_candidates
 from .sheet import CsvSample
@@ -27,11 +28,11 @@ from .sheet import CsvSample
 Fields = dict[JsonPathSteps, Any]
 
 _MAX_INSPECTED_RECORDS: Final = 200
-# An import reports any later uploads that its mapping does not read.
+# For uploads past these limits, an import's report has the note of `unread_lists.py`.
 _MAX_SCANNED_BYTES: Final = 1 << 30
 _MAX_PARSED_BYTES: Final = 8 << 20
 _MAX_NAME_BYTES: Final = 100
-_LIST_START_REGEX: Final = re.compile(rb"\[\s*[\[{]")
+_LIST_START_REGEX: Final = re.compile(RECORD_LIST_PATTERN.encode())
 # Unlike the headers of tables, the keys of messages often join words without a separator, as in `chipid`.
 _ID_NAME_REGEX: Final = re.compile(
     r"(?i)(?!.*(?:humid|valid|grid|liquid|fluid)$).*(?:id|eui|serial|station|sensor|device|meter|node)"

@@ -25,6 +25,7 @@ PARSED_ROW_COLUMN: Final = "row"
 FILE_URI_COLUMN: Final = "file"
 FILE_SPLIT_OFFSET_COLUMN: Final = "block"
 ROW_INDEX_COLUMN: Final = "place"
+# These columns sort in the order of the source's rows, under any partitioning.
 ROW_ORDER_COLUMNS: Final = (FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
 RAW_TEXT_COLUMN: Final = "raw"
 PARSE_ERROR_COLUMN: Final = "fault"

@@ -206,3 +206,28 @@ def test_uploads_that_a_mapping_does_not_read_are_reported(spark, tmp_path):
     (note,) = assert_same_results(spark, read_mapping(tmp_path / "mapping.toml"), tmp_path, 1).notes
     assert note.startswith("2 ")
     assert "`each`" in note
+
+
+@pytest.mark.parametrize("name", ["t", "Wärme (°C)"])
+def test_unread_uploads_that_also_have_a_present_value_are_reported(spark, tmp_path, name):
+    moment = {"time": "2024-05-01 12:00:00", name: 1.5}
+    uploads = [
+        {"log": [moment] * 5000},
+        {"log": [{"flags": [1, 2], "text": "[ok]", **moment}]},
+        {"gateways": [{"id": 1}], "data": {"log": [{"other": 1}, moment]}},
+    ]
+    others = [
+        {"gateways": [{"id": name, "channels": [1]}] * 5000},
+        {"probes": [{"d": 2.5}]},
+        {"flag": "test", "log": [moment]},
+    ]
+    lines = [
+        json.dumps({"station": "a", **message, **moment}, ensure_ascii=is_escaped)
+        for message in uploads + others
+        for is_escaped in (False, True)
+    ]
+    (tmp_path / "data").write_text("\n".join(lines), encoding="utf-8")
+    mapping = MAPPING.replace('"t"', f'"{name}"').replace('"d"', '"probes[0].d"') % 'format = "jsonl"'
+    (tmp_path / "mapping.toml").write_text(mapping, encoding="utf-8")
+    (note,) = assert_same_results(spark, read_mapping(tmp_path / "mapping.toml"), tmp_path, 1).notes
+    assert note.startswith("6 ")
