@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import tomllib
 
 import httpx
 import pytest
@@ -13,6 +14,7 @@ from browser.test_resource import assert_incremental
 from browser.test_station_page import open_station
 from playwright.sync_api import expect
 from support.pages import open_page
+from support.reloading import ReloadableBroker
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -130,6 +132,23 @@ def test_card_is_marked_while_its_quantity_has_an_alarm(page, broker, axe):
     audit_on_desktop_and_phone(page, axe, "device-alarm")
     report(broker, "kiln", {"temperature": 20})
     expect(marked).to_have_count(0)
+
+
+def test_next_alarm_marks_the_card_of_the_quantity_that_a_reloaded_rule_watches(browser, tmp_path):
+    site = ReloadableBroker(tmp_path / "broker.toml", f"--data={tmp_path}/data", **tomllib.loads(SETTINGS))
+    try:
+        report(site, "kiln", {"door": "CLOSED", "target": 5, "temperature": 95})
+        with open_page(browser, site.http) as page:
+            open_station(page, "sensor/kiln")
+            marked = page.locator(".resource-values > :has(.badge.error) dt")
+            expect(marked).to_have_text(["temperature"])
+            report(site, "kiln", {"temperature": 20})
+            expect(marked).to_have_count(0)
+            site.reload("--yes", **tomllib.loads(SETTINGS.replace("ex:temperature", "ex:Set%20Point")))
+            report(site, "kiln", {"target": 95})
+            expect(marked).to_have_text(["Set Point"])
+    finally:
+        assert site.running.stop() == 0
 
 
 def test_legend_marks_a_device_without_values_in_the_period(browser, broker):

@@ -27,7 +27,8 @@ export class ResourceAlarms {
   async reportProperties() {
     if (!this.results.hasResults) return;
     const listNames = () => this.results.rows().map(({ rule }) => shortName(rule.value));
-    if (listNames().some(name => !this.rules[name])) {
+    if (listNames().length > 0) {
+      // A reload may have changed a rule since its last alarm.
       ({ rules: this.rules } = await getJson(paths.alarms).catch(() => ({ rules: this.rules })));
     }
     // An alarm may have cleared during the request, so the names are read again.
