@@ -10,8 +10,9 @@ from unittest.mock import patch
 
 import pytest
 from support.cores import ALL, insert
-from support.scheduling import Inbox, let_tasks_start
+from support.scheduling import Inbox
 from support.stores import embedded
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine import write_queue
@@ -56,11 +57,12 @@ class DeferringCore:
 @pytest.fixture
 async def parked_subscribes():
     """Return a scheduler, a send queue, and the tasks of two parked subscribes."""
-    scheduler = Scheduler(DeferringCore(), embedded(), SchedulerConfig(queue_size=2), LimitsConfig())
+    core = DeferringCore()
+    scheduler = Scheduler(core, embedded(), SchedulerConfig(queue_size=2), LimitsConfig())
     send_queue = Inbox()
     subscriber = scheduler.add_subscriber(send_queue)
     subscribes = [asyncio.create_task(scheduler.submit(SubscribeRequest(ALL, subscriber))) for _ in range(2)]
-    await let_tasks_start()
+    await until(lambda: len(core.parked_requests) == 2)  # An update could overtake a subscribe that is still queued.
     yield scheduler, send_queue, subscribes
     await scheduler.close(1)
 
