@@ -2,8 +2,9 @@
 
 import signal
 import socket
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from functools import cache
 from itertools import count
 
 import click
@@ -72,6 +73,26 @@ def run_while_busy(monkeypatch, short_intervals):
     return run
 
 
+@pytest.fixture
+def run_without_response(monkeypatch, short_intervals):
+    """Return a function that runs a command against a silent server. `check` says whether that is reachable."""
+
+    def run(arguments, check):
+        with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as connections:
+
+            @cache
+            def check_after_request(url):
+                # A request that is abandoned before it has connected would leave its socket open.
+                connection, _ = listener.accept()
+                connections.enter_context(connection).recv(1)
+                return check()
+
+            monkeypatch.setattr(waiting, "accepts_connections", check_after_request)
+            return cli.run([*arguments, f"--url=http://127.0.0.1:{listener.getsockname()[1]}"])
+
+    return run
+
+
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("arguments", [UPDATE, SUBSCRIBE, *READS, ["reload"]], ids=lambda words: words[0])
 def test_command_waits_for_a_busy_broker_and_says_so(broker, run_while_busy, capfd, arguments):
@@ -118,11 +139,9 @@ def test_invalid_timeout_is_a_usage_error(value):
 
 
 @pytest.mark.parametrize("arguments", [UPDATE, SUBSCRIBE, ["reload"]], ids=lambda words: words[0])
-def test_wait_ends_when_the_brokers_machine_is_gone(broker, monkeypatch, short_intervals, arguments):
+def test_wait_ends_when_the_brokers_machine_is_gone(run_without_response, monkeypatch, arguments):
     monkeypatch.setattr(waiting, "MAX_UNREACHABLE_S", 0.1)
-    monkeypatch.setattr(waiting, "accepts_connections", lambda _: False)
-    with suspend(broker):
-        assert cli.run([*arguments, "--url", broker.http]) == cli.EXIT_UNREACHABLE
+    assert run_without_response(arguments, check=lambda: False) == cli.EXIT_UNREACHABLE
 
 
 def test_check_tells_whether_a_port_accepts_connections():
@@ -139,10 +158,8 @@ def test_connections_have_tcp_keepalive(broker):
         assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
 
 
-def test_interrupted_write_is_left_in_doubt(broker, monkeypatch, short_intervals, capsys):
-    monkeypatch.setattr(waiting, "accepts_connections", lambda _: signal.raise_signal(signal.SIGINT))
-    with suspend(broker):
-        assert cli.run([*UPDATE, "--url", broker.http]) == cli.EXIT_INTERRUPTED
+def test_interrupted_write_is_left_in_doubt(run_without_response, capsys):
+    assert run_without_response(UPDATE, check=lambda: signal.raise_signal(signal.SIGINT)) == cli.EXIT_INTERRUPTED
     assert MAY_BE_APPLIED_NOTE in capsys.readouterr().err
 
 

@@ -142,7 +142,7 @@ def test_consumer_loses_no_events_when_relays_are_killed(kind):
             BackgroundConsumer(kind, tracker.url) as followed,
         ):
             wait_until(lambda: overlay.publish() or followed.items)
-            began = followed.numbers_from("left")[0]
+            began = int(followed.items[0].body)  # Either publisher can be the first.
             overlay.publish(12)
             wait_until(lambda: len(followed.numbers_from("left")) > 8)
             assert overlay.orders()[0] != overlay.orders()[1]
