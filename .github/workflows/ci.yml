@@ -70,7 +70,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: c1a3459e4d6382459e87aa6613ae2a3910332f81 # 0.8.0
+          ref: 4359a07ed42187d7ce5ec17ebf1c214201617a91 # 0.8.0
           path: release
       - name: Install the last release
         working-directory: release
