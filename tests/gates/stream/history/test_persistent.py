@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from support.stepped import ids, item
-from support.waiting import wait_until
+from support.waiting import TIMEOUT_S, wait_until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
@@ -182,12 +182,12 @@ class SteppedSyncs:
         self.last_synced_size = os.fstat(fd).st_size
         if not self._is_repaired and threading.current_thread().name.startswith("history of"):
             self._calls.put(fd)
-            if error := self._outcomes.get(timeout=90):
+            if error := self._outcomes.get(timeout=TIMEOUT_S):
                 raise error
         self._fsync(fd)
 
     def wait_for_call(self):
-        self._calls.get(timeout=90)
+        self._calls.get(timeout=TIMEOUT_S)
 
     def succeed(self):
         self._outcomes.put(None)
