@@ -28,7 +28,7 @@ from .sheet import CsvSample
 Fields = dict[JsonPathSteps, Any]
 
 _MAX_INSPECTED_RECORDS: Final = 200
-# For uploads past these limits, an import's report has the note of `unread_lists.py`.
+# A draft misses uploads past these limits. `unread_lists.py` says which of them an import reports.
 _MAX_SCANNED_BYTES: Final = 1 << 30
 _MAX_PARSED_BYTES: Final = 8 << 20
 _MAX_NAME_BYTES: Final = 100
