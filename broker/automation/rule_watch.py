@@ -24,8 +24,8 @@ from pyoxigraph import Quad
 
 from triplewire.broker.engine.core import Core
 from triplewire.broker.model import Claim, QuadDelta
+from triplewire.broker.readings.lateness import list_times
 from triplewire.broker.store.derivers import Derivers
-from triplewire.broker.update.reading_order import list_times
 
 from .alarms.rule import AlarmRule
 from .rule_reach import RuleReach

@@ -1,8 +1,8 @@
-"""Completing the updates of inputs that the store has deferred (`broker/store/input_order.py`).
+"""Completing the updates of inputs that the store has deferred (`broker/readings/input_order.py`).
 
 The store has checked a whole message before it asks for steps. The steps then go to the core in series, between which
 other clients have their turns. The sender gets one result, as if the message had been one write. If the steps are
-interrupted, the sender gets the error, and a repetition under the same key applies the rest (`store/step_keys.py`).
+interrupted, the sender gets the error, and a repetition under the same key applies the rest (`readings/step_keys.py`).
 
 Only the cuts of a batch go back to the input, which has the keys of the batch's messages.
 """
@@ -16,7 +16,7 @@ from itertools import accumulate
 
 from triplewire.broker.errors import BrokerError, ValidationFailed
 from triplewire.broker.model import ElementOutcome, Splitting, Steps, Update, UpdateResult, Wait
-from triplewire.broker.store.step_keys import replace_with_step_key
+from triplewire.broker.readings.step_keys import replace_with_step_key
 from triplewire.broker.update.combined import select_elements
 
 from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written

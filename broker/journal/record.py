@@ -11,7 +11,7 @@
         come first; or an edit of a history (broker/history/edit/edits.py)
     flag 2: the client may only append
     flag 4: the body is deflated, and a second deflated stream follows it, which versions up to 0.4.0 ignore. For each
-        displaced reading (broker/update/elements.py), it has two lengths u32, quads deleted and quads inserted.
+        displaced reading (broker/readings/elements.py), it has two lengths u32, quads deleted and quads inserted.
 
 The last byte is never zero, so a record that ends in zeros was not written completely.
 """

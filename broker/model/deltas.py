@@ -57,7 +57,7 @@ class QuadDelta:
         implicitly_created_graphs: Graphs that are created by their first quad, if known.
         is_append_only: Whether the client may not overwrite data, so that its quads replace no point of a history.
         displaced: For the histories, the readings of an input that the dataset does not get. Each is an alternative to
-            this delta (`broker/update/elements.py`).
+            this delta (`broker/readings/elements.py`).
         element_outcomes: The outcome of each of the update's `elements`, if it has those.
     """
 

@@ -21,9 +21,9 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
+from triplewire.broker.readings.late_readings import list_late_readings
+from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.update.combined import build_element_update
-from triplewire.broker.update.late_readings import list_late_readings
-from triplewire.broker.update.reading_order import parse_reading_time
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.sparql.authors import attach_author

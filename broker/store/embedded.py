@@ -42,11 +42,13 @@ from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
+from triplewire.broker.readings.elements import ElementPlan
+from triplewire.broker.readings.input_order import InputOrder
+from triplewire.broker.readings.step_keys import Progress
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.update.combined import select_elements
 from triplewire.broker.update.derived import compute_removal_delta
-from triplewire.broker.update.elements import ElementPlan
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
@@ -55,11 +57,9 @@ from .derivers import Derivers
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .figure_supply import FigureSupply
 from .idempotency import IdempotencyTracker
-from .input_order import InputOrder
 from .planning import UpdatePlanning
 from .protocol import BeforeWriteCallback, CancelableResultSink, ignore_before_write, never_cancel
 from .queries import QueryRunner
-from .step_keys import Progress
 
 _LARGE_DELTA_MIN_QUAD_COUNT = 20_000
 

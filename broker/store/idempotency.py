@@ -44,11 +44,11 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
+from triplewire.broker.readings.step_keys import Progress, read_progress
 from triplewire.broker.rights import strip_issuer
 from triplewire.broker.runtime.file_guard import guard_file
 
 from .receipt_table import IdempotencyReceiptTable
-from .step_keys import Progress, read_progress
 
 log = logging.getLogger("triplewire.broker.dataset")
 

@@ -9,9 +9,9 @@ import pyoxigraph
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.readings.elements import ElementPlan, plan_elements
 from triplewire.broker.update.blank_nodes import keep_unchanged_blank_nodes
 from triplewire.broker.update.effects import Effect
-from triplewire.broker.update.elements import ElementPlan, plan_elements
 from triplewire.broker.update.pieces import plan_in_pieces
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.refusals import RefusalChecker

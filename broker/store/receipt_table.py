@@ -27,9 +27,8 @@ from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReu
 from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.model.key_owners import split_key_owner
+from triplewire.broker.readings.step_keys import STEP_SENDER, derive_step_name
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
-
-from .step_keys import STEP_SENDER, derive_step_name
 
 MAX_NUMBERED_KEY_PREFIXES = 10_000
 MAX_RECEIPTS_PER_KEY_PREFIX = 10
@@ -163,7 +162,7 @@ class IdempotencyReceiptTable:
         return receipt
 
     def find_last_step(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
-        """Return the receipt of the last applied step of the message with this key (`step_keys.py`), or None."""
+        """Return the receipt of the last applied step of the message with this key, or None."""
         if not self._receipts_by_key_prefix.has_sender(STEP_SENDER):
             return None
         receipts = self._receipts_by_key_prefix.get(STEP_SENDER, derive_step_name(sender, key, fingerprint))

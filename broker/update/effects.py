@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import Quad
@@ -16,6 +16,9 @@ class Effect(NamedTuple):
 
     deleted: set[Quad]
     inserted: set[Quad]
+
+
+PlanFunction: TypeAlias = Callable[[Update], tuple[QuadDelta, list[Effect]]]
 
 
 class LoggingPlanner(Protocol):

@@ -14,8 +14,7 @@ import pyoxigraph
 from triplewire.broker.model import QuadDelta, Update
 
 from .combined import SnapshotUpdateText
-from .effects import Effect, merge_effects
-from .elements import PlanFunction
+from .effects import Effect, PlanFunction, merge_effects
 from .prepared import PreparedUpdatePlanner
 
 

@@ -10,8 +10,8 @@ from itertools import pairwise
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.update.reading_order import parse_reading_time
 
 from .binder import UpdateBinder
 from .configured_update import load_configured_update

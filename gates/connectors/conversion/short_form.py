@@ -19,7 +19,7 @@ from itertools import islice
 from triplewire.broker.config import Config, InputConfig
 from triplewire.broker.config.short_form import get_base
 from triplewire.broker.model import ElementOutcome, Update
-from triplewire.broker.update.reading_order import parse_reading_time
+from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.lexical import validate_lexical_form

@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.model import ElementOutcome, UpdateResult
-from triplewire.broker.update.late_readings import list_late_readings
+from triplewire.broker.readings.late_readings import list_late_readings
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile

@@ -7,7 +7,7 @@ The updates are applied strictly in order, because the store takes a key's numbe
 applied. Waiting messages that need no special care are submitted as a series (`broker/engine/series.py`), which ends
 at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
 messages form one update under the key of the last one. The store cuts a batch that would hide a reading
-(`broker/update/steps.py`), and its parts then form a series.
+(`broker/readings/steps.py`), and its parts then form a series.
 
 A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
 is applied. `application.py` does the same for single elements.

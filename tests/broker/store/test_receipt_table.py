@@ -14,6 +14,7 @@ from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.journal.receipts import convert_legacy_key_counters
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.model.key_owners import compute_user_tag, format_key_owner
+from triplewire.broker.readings.step_keys import STEP_SENDER, derive_step_name
 from triplewire.broker.store.receipt_table import (
     MAX_BUSY_KEY_PREFIXES,
     MAX_NUMBERED_KEY_PREFIXES,
@@ -21,7 +22,6 @@ from triplewire.broker.store.receipt_table import (
     IdempotencyReceiptTable,
     PerSenderFairCache,
 )
-from triplewire.broker.store.step_keys import STEP_SENDER, derive_step_name
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 ANN, BOB = (format_key_owner("app", compute_user_tag(name)) for name in ("ann", "bob"))

@@ -5,14 +5,14 @@ ends before a message that would hide an earlier one, and a message that would h
 into *steps*. The steps follow the readings' times, with one step for each moment. The dataset thus passes through the
 same states as if each moment had come in a message of its own.
 
-The rule is applied to the quads that the elements name when they are planned (`effects.py`), so it does not matter
+The rule is applied to the quads that the elements name when they are planned, so it does not matter
 how an update finds its sensor. A *sensor* is a subject that gets the element's time, and a *value* is a property of
-that subject which some element replaces. A reading is *new* unless it is late (`reading_order.py`).
+that subject which some element replaces. A reading is *new* unless it is late (`lateness.py`).
 
 A feed repeats its past in each document. Of a sensor without a stored time, it therefore has only these new readings:
 the newest one, and those that are later than all stored times of the feed's other sensors.
 
-`broker/store/input_order.py` decides when the rule applies, and `broker/engine/input_writes.py` writes the steps.
+`input_order.py` decides when the rule applies, and `broker/engine/input_writes.py` writes the steps.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from typing import Any, TypeAlias
 from pyoxigraph import Quad
 
 from triplewire.broker.model import Elements, Splitting
+from triplewire.broker.update.effects import Effect
 
-from .effects import Effect
-from .reading_order import NO_TIME, Slot, compute_horizon, list_slots, list_times
+from .lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
 
 _Values: TypeAlias = dict[Slot, set[Any]]  # the objects that each property gets
 

@@ -17,9 +17,8 @@ from typing import Any, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.model import ElementOutcome
+from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
-
-from .effects import Effect
 
 Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
 

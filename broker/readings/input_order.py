@@ -3,7 +3,7 @@
 Otherwise the store *defers* the update, for the first of these reasons:
 
 1. An earlier update of one of its sensors is deferred. If this one overtook it, that one's readings would be late.
-2. It is a batch or a message that would hide a reading (`broker/update/steps.py`).
+2. It is a batch or a message that would hide a reading (`steps.py`).
 3. The alarm rules can read it, and have yet to judge the readings that it would replace.
 
 The core does not wait for a deferred update. `broker/engine/input_writes.py` continues with it on the event loop.
@@ -18,11 +18,11 @@ from typing import Protocol
 from pyoxigraph import Quad
 
 from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, QuadDelta, Splitting, Steps, Wait
-from triplewire.broker.update.elements import ElementPlan
-from triplewire.broker.update.reading_order import Slot, list_slots
-from triplewire.broker.update.steps import Readings, list_messages
 
+from .elements import ElementPlan
+from .lateness import Slot, list_slots
 from .step_keys import Progress
+from .steps import Readings, list_messages
 
 log = logging.getLogger("triplewire.broker.automation")
 

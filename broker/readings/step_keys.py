@@ -16,7 +16,8 @@ from datetime import datetime
 from typing import NamedTuple
 
 from triplewire.broker.model import Elements, IdempotencyReceipt, Update
-from triplewire.broker.update.steps import sort_by_time
+
+from .steps import sort_by_time
 
 STEP_SENDER = "steps\N{NO-BREAK SPACE}"  # no client can register a name with a no-break space
 

@@ -7,7 +7,7 @@ from datetime import datetime
 
 from triplewire.broker.model import LateReading, QuadDelta
 
-from .reading_order import list_times
+from .lateness import list_times
 
 
 def list_late_readings(delta: QuadDelta) -> list[LateReading]:

@@ -1,10 +1,10 @@
 """Planning the update of an input, so that each element has an outcome and each reading reaches the histories.
 
 Theory of operation. The elements of a message are planned as one update, and the planner logs the quads of each
-operation (`effects.py`). All the rest is read from that log, so it is the same for every planner.
+operation (`update/effects.py`). All the rest is read from that log, so it is the same for every planner.
 
 - An element that names no quad has *matched nothing*.
-- An element is *late* if it would replace a later time with its own (`reading_order.py`). The update is then planned
+- An element is *late* if it would replace a later time with its own (`lateness.py`). The update is then planned
   again without the late elements, so subscribers and triggers never see an old value return.
 - An element is *displaced* if it is late, or if a later element deletes one of its quads. The update's delta lacks such
   a reading. So the element gets a delta of its own, which leads from the dataset before the update to a dataset with
@@ -15,21 +15,19 @@ operation (`effects.py`). All the rest is read from that log, so it is the same 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from pyoxigraph import Quad
 
 from triplewire.broker.model import ElementOutcome, Elements, QuadDelta, Update
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.update.combined import build_element_update
+from triplewire.broker.update.effects import Effect, PlanFunction, merge_effects
 
-from .combined import build_element_update
-from .effects import Effect, merge_effects
-from .reading_order import find_outdated_elements, select_observations
-
-PlanFunction: TypeAlias = Callable[[Update], tuple[QuadDelta, list[Effect]]]
+from .lateness import find_outdated_elements, select_observations
 
 _NO_EFFECT = Effect(set(), set())
 _OPERATION_KEYWORDS = ("INSERT", "DELETE", "LOAD", "CLEAR", "DROP", "CREATE", "ADD", "COPY", "MOVE")

@@ -12,8 +12,8 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.journal.record import RECORD_HEADER, JournalRecord, RecordFrame, decode_record, encode_record
 from triplewire.broker.model import ElementOutcome, Elements, Update
+from triplewire.broker.readings.elements import plan_elements
 from triplewire.broker.update.combined import build_element_update
-from triplewire.broker.update.elements import plan_elements
 from triplewire.broker.update.planners import build_update_planners
 
 ONE_OPERATION = """DELETE {{ ?s <urn:v> ?v ; <urn:at> ?then }} INSERT {{ ?s <urn:v> {value} ; <urn:at> {time} }}
