@@ -4,8 +4,8 @@ A digest covers what a section means: its settings, the contents of its files, a
 two for each section. The *local* one covers everything, and never leaves the process. The *shared* one leaves out the
 secrets, and whatever may differ between the machines of a cluster: paths, logins, timeouts and buffer sizes.
 
-Brokers of different versions compare their shared digests. So these omit the settings that have their default, and a
-new setting changes no digest.
+Brokers of different versions compare their shared digests. So these omit the settings that have their default
+(`described_settings.py`).
 """
 
 from __future__ import annotations
@@ -14,12 +14,13 @@ import hashlib
 import json
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config, InputConfig, OutputConfig
 from triplewire.broker.config.connector_kinds import MQTT
+from triplewire.broker.config.described_settings import describe_settings
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.sparql.prologue import select_used_prefixes
 
@@ -63,8 +64,7 @@ class SectionDigests:
             is_shared: Whether all brokers on Kafka should have the same section.
         """
         assert hasattr(self._config, name.partition(".")[0]), f"{name} is not the full name of a section"
-        defaults = asdict(type(section)())
-        settings = {key: value for key, value in asdict(section).items() if value != defaults[key]}
+        settings = describe_settings(section)
         meaning = [contents, None if sparql is None else self._describe_sparql_context("\n".join(sparql))]
         secrets = [digest_file(settings[key]) for key in _SECRET_FILE_SETTINGS if key in settings]
         self.local[name] = _digest([settings, meaning, secrets])

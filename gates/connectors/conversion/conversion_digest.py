@@ -8,7 +8,8 @@ import re
 from dataclasses import astuple
 
 from triplewire.broker.config import SparqlConfig
-from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.config.connectors import InputConfig, QuantityConfig
+from triplewire.broker.config.described_settings import ALWAYS_DESCRIBED_FIELDS, describe_settings
 from triplewire.jsap.profile import Profile
 
 from .iri_templates import parse_iri_templates
@@ -37,9 +38,16 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
 
 def digest_short_form(config: InputConfig, base: str) -> str:
     """Return the counterpart of `digest_conversion` for an input in the short form."""
-    quantities = {name: astuple(quantity) for name, quantity in config.values.items()}
+    quantities = {name: _describe_quantity(quantity) for name, quantity in config.values.items()}
     paths = [config.sensor, config.time, config.property_, config.value, config.each]
     return _digest([base, quantities, paths, config.format, config.times, config.zone])
+
+
+def _describe_quantity(quantity: QuantityConfig) -> list[object]:
+    """Return the first settings by their position, and those that were added later by name, if any is set."""
+    named = describe_settings(quantity)
+    positional = [named.pop(name) for name in ALWAYS_DESCRIBED_FIELDS[QuantityConfig]]
+    return [*positional, named] if named else positional
 
 
 def _digest(value: object) -> str:
