@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from .zones import MAX_OFFSET, parse_offset
 
+MAX_CLOCK_SKEW = timedelta(minutes=5)  # a time that is further ahead comes from a wrong clock
 OFFSET_REGEX = r"Z|[+-][0-9]{2}(?::?[0-5][0-9])?"
 
 _ISO_PATTERN = re.compile(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from itertools import product
 
@@ -30,7 +31,7 @@ from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
 from triplewire.broker.values.relative_times import parse_relative_time
-from triplewire.broker.values.times import parse_time_option
+from triplewire.broker.values.times import MAX_CLOCK_SKEW, parse_time_option
 from triplewire.broker.values.zones import ZONE_DESCRIPTION, parse_zone
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
@@ -119,6 +120,10 @@ def parse_selection(
         cursor=parameters.get_single("after"),
     )
     _check_selection(selection)
+    is_until_now = (parameters.get_single("from") or "").startswith("now") and "to" not in parameters
+    if is_until_now and selection.aggregates and intervals is None and start_us <= to_microseconds(now):
+        # Otherwise one point from a wrong clock would be part of "the last 15 minutes" until its time has come.
+        return replace(selection, end_us=to_microseconds(now + MAX_CLOCK_SKEW))
     return selection
 
 

@@ -127,6 +127,21 @@ def test_read_has_the_keys_that_match_in_all_columns(broker, sensors, codes):
     assert [point[:2] for point in points] == [key for key in keys if key[0] in sensors and key[1] in codes]
 
 
+def test_figure_since_a_relative_time_leaves_out_the_future_but_lists_keep_it(broker):
+    now = datetime.now(UTC)
+    observe(
+        broker,
+        *[("roof", (now + timedelta(minutes=minutes)).isoformat(), v) for minutes, v in [(-9, 10), (2, 30), (60, 80)]],
+    )
+
+    def read(properties):
+        return select(broker, f"SELECT ?v {{ SERVICE h:observations {{ [] h:key :roof ; {properties} ?v }} }}")
+
+    assert read('h:from "now-15m" ; h:max') == [("30",)]
+    assert read('h:from "now-15m" ; h:to "now+1d" ; h:max') == read('h:from "now+1m" ; h:max') == [("80",)]
+    assert len(read('h:from "now-15m" ; h:value')) == len(read('h:from "now-15m" ; h:every "1m" ; h:max')) == 3
+
+
 def test_clauses_and_now_function_have_one_now(broker):
     set_value(broker, "clock", 1)
     clause = 'SERVICE h:values { [] h:key :clock ; h:from "now-1h" ; h:time ?t ; h:count ?n }'
