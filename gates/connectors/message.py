@@ -16,6 +16,7 @@ class InputMessage:
     Attributes:
         timestamp: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
         delivery_id: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
+        released_id_prefix: The start of the delivery IDs that cannot come again once this message is new.
         idempotency_key: The key for the message's update, if the source can derive one that is the same each time.
         is_first_delivery: Whether the message is certainly not a redelivery.
         ack_handle: The data that the source needs in order to acknowledge the message.
@@ -36,6 +37,7 @@ class InputMessage:
     waiting_since: float = field(default_factory=time.monotonic)
     idempotency_key: str = ""
     is_tombstone: bool = False
+    released_id_prefix: str = ""
 
 
 class Backlog(NamedTuple):

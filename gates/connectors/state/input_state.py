@@ -182,18 +182,22 @@ class InputConnectorStateFile(ConnectorStateFile):
         (place,) = self._database.execute("SELECT TOTAL(seq) FROM sqlite_sequence WHERE name = 'taken'").fetchone()
         places = count(int(place) + 1)
         keys = []
-        rows: dict[str, tuple[int, str, str]] = {}  # the new ones, by their delivery ID
+        rows: dict[str, tuple[int, str, str]] = {}  # the new ones, by the prefix that they release or by their ID
         for message in messages:
             mark = message.delivery_id
+            prefix = message.released_id_prefix or mark
+            row = None if message.is_first_delivery or not mark else rows.get(prefix) or self._find_delivery(mark)
             if not mark:
                 keys.append(IdempotencyKey(""))
-            elif not message.is_first_delivery and (row := rows.get(mark) or self._find_delivery(mark)):
+            elif row is not None and row[1] == mark:
                 keys.append(IdempotencyKey(row[2], is_from_earlier_delivery=True))
             else:
                 place = next(places)
                 key = message.idempotency_key or f"{self._idempotency_key_prefix}:{place}"
-                rows[mark] = place, mark, key
+                rows[prefix] = place, mark, key
                 keys.append(IdempotencyKey(key))
+        released = [(prefix, f"{prefix}~") for prefix, (_, mark, _) in rows.items() if prefix != mark]
+        self._database.executemany("DELETE FROM taken WHERE mark > ? AND mark < ?", released)
         insert_rows(self._database, "INSERT OR REPLACE INTO taken", list(rows.values()))
         return keys
 

@@ -394,6 +394,8 @@ def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
         received.payload,
         received.received_at,
         delivery_id=delivery_id,
+        # A server reuses an identifier only after its acknowledgment (MQTT 3.1.1, 4.3.2).
+        released_id_prefix=delivery_id and f"{received.packet_id} ",
         is_first_delivery=not received.is_redelivered,
         ack_handle=received,
         is_mqtt_retained=received.is_retained,

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from contextlib import closing
+from dataclasses import replace
+
+import pytest
 
 from triplewire.broker.telemetry import losses
 from triplewire.gates.connectors.message import InputMessage
@@ -79,3 +82,20 @@ def test_previous_mqtt_topic_is_reported_as_stale_until_the_new_subscription_is_
         assert state.record_pending_mqtt_subscription("a") == (["b"], False)
         state.confirm_mqtt_subscription("a")
         assert state.record_pending_mqtt_subscription("a") == ([], True)
+
+
+@pytest.mark.parametrize("are_received_together", [False, True])
+def test_reused_packet_identifier_no_longer_marks_a_repetition(are_received_together):
+    def publish(packet_id, body, *, is_new=True):
+        return replace(message(f"{packet_id} {body}", is_new=is_new), released_id_prefix=f"{packet_id} ")
+
+    messages = [publish(1, "open"), publish(11, "open"), publish(1, "closed")]
+    messages += [
+        publish(1, "closed", is_new=False),
+        publish(1, "open", is_new=False),
+        publish(11, "open", is_new=False),
+    ]
+    with closing(InputConnectorStateFile(None)) as state:
+        reads = [messages] if are_received_together else [[each] for each in messages]
+        keys = [key for read in reads for key in state.assign_idempotency_keys(read)]
+    assert [key.is_from_earlier_delivery for key in keys[3:]] == [True, False, True]
