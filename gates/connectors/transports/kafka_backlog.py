@@ -27,6 +27,11 @@ class KafkaBacklogTracker:
         """The records that the consumer has yet to receive."""
         return Backlog(self._count_records_before(self._end_offsets), self._mark[0] if self._mark else None)
 
+    @property
+    def end_offsets(self) -> Mapping[int, int]:
+        """The highest known end of each partition."""
+        return self._end_offsets
+
     def estimate_append_time(self, age_s: float, now: float) -> float:
         """Return since when a record has been waiting that is received at `now`, and whose timestamp is `age_s` old."""
         return max(now - max(age_s, 0.0), self._caught_up_at)

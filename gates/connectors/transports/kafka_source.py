@@ -34,13 +34,12 @@ from triplewire.gates.connectors.message import Backlog, InputMessage, KeyLookup
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
 from .kafka_backlog import KafkaBacklogTracker
+from .kafka_merge import PartitionMerger, list_end_offsets
 from .kafka_positions import OWN_COMMIT_METADATA, KafkaPositions, PartitionOffsets
 
 log = logging.getLogger("triplewire.gates.connectors")
 
 _KAFKA_ERRORS = (KafkaError, TimeoutError, OSError)
-_MAX_RECORDS_PER_POLL = 500
-_POLL_TIMEOUT_MS = 1000
 _SURVEY_INTERVAL_S = 1.0
 _COMMIT_RETRY_DELAY_S = 1.0
 _COMMIT_REPEAT_INTERVAL_S = 60.0  # Kafka lets the offsets of a group without members expire
@@ -76,6 +75,7 @@ class KafkaSource:
         self._committed_offsets: dict[int, int] = {}
         self._offsets_to_catch_up: dict[int, int] | None = None
         self._backlog_tracker = KafkaBacklogTracker()
+        self._merger = PartitionMerger()
         self.has_caught_up = False
         self.last_error = ""
 
@@ -91,12 +91,9 @@ class KafkaSource:
         await self._positions.load()
         try:
             consumer = self._consumer or await self._connect()
-            records_by_partition = await consumer.getmany(
-                timeout_ms=_POLL_TIMEOUT_MS, max_records=_MAX_RECORDS_PER_POLL
-            )
-            # Unlike the records' offsets, a position also passes the markers of transactions.
-            offsets = {each.partition: await consumer.position(each) for each in consumer.assignment()}
-            end_offsets = {each.partition: consumer.last_stable_offset(each) or 0 for each in records_by_partition}
+            records = await self._merger.read(consumer, self._backlog_tracker.end_offsets)
+            offsets = await self._merger.find_positions(consumer)
+            end_offsets = list_end_offsets(consumer)
         except OffsetOutOfRangeError:
             await self._disconnect()
             return []
@@ -109,7 +106,7 @@ class KafkaSource:
             raise SourceUnavailable(self.last_error) from error
         if self._has_topic_changed:  # the records may come from the recreated topic
             return []
-        messages = [self._convert_record(record) for records in records_by_partition.values() for record in records]
+        messages = [self._convert_record(record) for record in records]
         self._backlog_tracker.record_fetch(offsets, end_offsets)
         self._offsets_after_read = offsets
         self._unacknowledged_count = len(messages)
@@ -185,6 +182,7 @@ class KafkaSource:
             await asyncio.gather(*self._tasks, return_exceptions=True)
         finally:
             self._tasks = []
+            self._merger = PartitionMerger()
             self._has_topic_changed = False
             self._unacknowledged_count = 0
             if consumer is not None:
@@ -244,7 +242,7 @@ class KafkaSource:
             raise LeaderNotAvailableError(f"partition {min(topic.offline_partitions)} has no leader")
         asked_at = time.monotonic()
         ends = await consumer.end_offsets(consumer.assignment())
-        offsets = {each.partition: await consumer.position(each) for each in ends}
+        offsets = await self._merger.find_positions(consumer)
         self._backlog_tracker.record_survey(offsets, {each.partition: end for each, end in ends.items()}, asked_at)
 
     async def _keep_committing(self, consumer: AIOKafkaConsumer) -> None:
