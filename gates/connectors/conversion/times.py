@@ -23,6 +23,7 @@ _MIN_PLAUSIBLE_UNIX_TIME_S = 315_532_800  # the year 1980
 _MAX_PLAUSIBLE_UNIX_TIME_S = 7_258_118_400  # the year 2200
 _FIRST_PLAUSIBLE_YEAR = 1980
 _FIRST_IMPLAUSIBLE_YEAR = 2200
+_MAX_YEARS_WITHIN_SERIES = 30
 _YEARS_OF_UNSET_CLOCKS = {1, 1601, 1970}  # the epochs of .NET and Go, of Windows, and of Unix
 _UNITS_PER_SECOND = {"epoch_s": 1, "epoch_ms": 10**3, "epoch_us": 10**6, "epoch_ns": 10**9}
 _NUMBER_PATTERN = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
@@ -149,12 +150,12 @@ class ReadingYearCheck:
     """The check that a reading's time does not come from a clock that was never set, in whichever format it arrives.
 
     Unlike a small Unix time, a written date before 1980 can be meant, as in a series of weather records. So only the
-    years are refused in which clocks start, and those only until another old year shows that the input loads old data.
+    years are refused in which clocks start, and those only until a year near them shows that the input loads old data.
     """
 
     def __init__(self, config: InputConfig) -> None:
         self._accepts_any_year = config.old_readings
-        self._has_seen_old_data = False
+        self._old_years: set[int] = set()
 
     def check(self, time: datetime) -> None:
         """Raise `ValueError` if the time of a reading is implausible."""
@@ -163,8 +164,10 @@ class ReadingYearCheck:
         if time.year < _FIRST_PLAUSIBLE_YEAR:
             # A time zone can move a clock's first hours into the year before.
             next_day = time + timedelta(days=1)
-            self._has_seen_old_data |= _YEARS_OF_UNSET_CLOCKS.isdisjoint((time.year, next_day.year))
-            if self._has_seen_old_data:
+            if _YEARS_OF_UNSET_CLOCKS.isdisjoint((time.year, next_day.year)):
+                self._old_years.add(time.year)
+                return
+            if any(abs(time.year - year) <= _MAX_YEARS_WITHIN_SERIES for year in self._old_years):
                 return
         raise ValueError(
             f"{time.isoformat()} seems to come from a clock that was not set; correct the device's clock, or set "

@@ -165,6 +165,13 @@ async def test_old_series_is_loaded_through_1970(run_input, years):
         assert input_.health()["elements"]["refused"] == 0
 
 
+async def test_one_clock_in_1900_does_not_admit_the_unset_clocks_of_other_devices(run_input):
+    async with run_input() as input_:
+        for year in 1900, 1970:
+            await input_.post(0, build_reading(0) | {"at": f"{year}-01-02T00:00:00Z"})
+        assert input_.health()["elements"]["refused"] == 1
+
+
 async def test_year_of_another_time_than_the_readings_is_not_checked(run_input):
     async with run_input(newest_by="") as input_:
         await input_.post(0, build_reading(0) | {"at": "1970-01-01T00:00:00Z"})
