@@ -51,6 +51,7 @@ from .alarms.rule import AlarmRule
 from .alarms.rule_set import AlarmRuleSet
 from .append_guard import AppendGuard
 from .expiry_rule import ExpiryRule
+from .late_watch import LateWatch
 from .loops import NO_CHAIN, TriggerChain
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
@@ -281,7 +282,7 @@ class Automation:
         watch = None
         if rules:
             steps = self._alarms.list_triggers()
-            watch = RuleWatch(rules, steps, self._triggers.values(), self._core, self._store.derivers)
+            watch = RuleWatch(rules, steps, self._triggers.values(), self._core, self._store)
         self._rule_watch = self._store.input_order.rules = watch
 
     def _replace_policies(self, rules: Mapping[str, ExpiryRule], unchanged_sections: Container[str]) -> None:
@@ -393,8 +394,11 @@ class Automation:
 
     # --- status, for any thread ---------------------------------------------------------------------------------
 
-    def status(self) -> Status:
-        """Report on the triggers, alarms, policies and SPARQL constraints. Only a writer has problems."""
+    def status(self, late_problems: Mapping[str, str] | None = None) -> Status:
+        """Report on the triggers, alarms, policies and SPARQL constraints. Only a writer has problems.
+
+        `late_problems` says, by the name of a rule, why its late readings cannot be judged at the moment.
+        """
         report = {}
         if (triggers := self._trigger_totals.report())["of"]:
             report["triggers"] = triggers
@@ -402,7 +406,8 @@ class Automation:
             report["alarms"] = alarms
         if (watch := self._rule_watch) is not None:
             for name, state in alarms["of"].items():
-                state["trouble"] = "; ".join(filter(None, [state["trouble"], watch.describe_slowness(name)]))
+                troubles = state["trouble"], watch.describe_slowness(name), (late_problems or {}).get(name)
+                state["trouble"] = "; ".join(filter(None, troubles))
         if (policies := self._retention_totals.report())["of"]:
             report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
         if self._announced_term is None:
@@ -417,6 +422,12 @@ class Automation:
             component = _DERIVING_COMPONENTS[kind]  # the other stale kinds are recomputed after this one
             problems[component] = join_problems((self._recompute_retry.error, problems[component]))
         return Status(report, problems)
+
+    @property
+    def late_readings(self) -> LateWatch | None:
+        """The record of the late readings that the alarm rules would compare, or None without rules."""
+        watch = self._rule_watch
+        return None if watch is None else watch.late_readings
 
     def describe_triggers(self, rights: Rights) -> list[dict[str, Any]]:
         """Return the text and the latest runs of each trigger.

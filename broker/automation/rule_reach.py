@@ -32,16 +32,19 @@ class RuleReach:
 
     Attributes:
         triggers: Those of the broker's triggers whose updates can affect the rule.
+        is_indirect: Whether the rule also reads what a trigger or a rule of inference writes.
     """
 
     def __init__(self, rows: TriggerUpdate, triggers: Iterable[Trigger], derivers: Derivers) -> None:
         self.triggers: list[Trigger] = []
+        self.is_indirect = False
         self._patterns: dict[NamedNode | None, set[AnalyzedTriplePattern]] = {}  # by predicate
         self._has_validation = derivers.validator is not None
         self._add_patterns(_list_patterns(rows))
         writers = _list_writers(triggers, derivers)
-        while writer := next((each for each in writers if any(map(self._can_match, each.written_predicates))), None):
+        while writer := next((each for each in writers if any(map(self.can_match, each.written_predicates))), None):
             writers.remove(writer)
+            self.is_indirect = True
             self._add_patterns(writer.patterns)
             if writer.trigger is not None:
                 self.triggers.append(writer.trigger)
@@ -53,7 +56,8 @@ class RuleReach:
             if self._has_validation and can_match_report(pattern):
                 self._patterns.setdefault(None, set()).add(_ANY_QUAD)
 
-    def _can_match(self, predicate: object) -> bool:
+    def can_match(self, predicate: object) -> bool:
+        """Check whether a quad with this predicate can affect the rule. Anything but an IRI stands for all."""
         return not isinstance(predicate, NamedNode) or predicate in self._patterns or None in self._patterns
 
     def includes(self, quad: Quad) -> bool:

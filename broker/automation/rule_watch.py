@@ -16,18 +16,23 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
+from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from pyoxigraph import Quad
+from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.engine.core import Core
-from triplewire.broker.model import Claim, QuadDelta
-from triplewire.broker.readings.lateness import list_times
-from triplewire.broker.store.derivers import Derivers
+from triplewire.broker.model import Claim, Elements, QuadDelta
+from triplewire.broker.readings.elements import ElementPlan
+from triplewire.broker.readings.lateness import list_times, read_time
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.update.effects import Effect
 
 from .alarms.rule import AlarmRule
+from .alarms.shape import is_quantity
+from .late_watch import LateWatch
 from .rule_reach import RuleReach
 from .trigger import Trigger
 
@@ -36,10 +41,26 @@ _BUDGET_REFILL_RATE = 0.05  # so a slow rule takes at most this share of an inpu
 _OPENING_STEPS = ("notice", "raise")
 
 
+class _ElementKind(NamedTuple):
+    """The properties whose values an element replaces, apart from times, and the quantities that it names."""
+
+    properties: frozenset[NamedNode]
+    quantities: frozenset[str]
+
+    @classmethod
+    def of(cls, effect: Effect) -> _ElementKind:
+        properties = frozenset(quad.predicate for quad in effect.deleted if read_time(quad.object) is None)
+        objects = (quad.object for quad in effect.inserted if is_quantity(quad.predicate.value))
+        return cls(properties, frozenset(each.value for each in objects if isinstance(each, NamedNode)))
+
+
 class RuleWatch:
     """The `AlarmRules` of the store, for one version of the settings.
 
     `steps` are the triggers of the `rules`, and `triggers` are the broker's other ones.
+
+    Attributes:
+        late_readings: The record of the late readings that the rules would compare.
     """
 
     def __init__(
@@ -48,11 +69,13 @@ class RuleWatch:
         steps: Collection[Trigger],
         triggers: Collection[Trigger],
         core: Core,
-        derivers: Derivers,
+        store: EmbeddedStore,
     ) -> None:
+        self.late_readings = LateWatch(rules, self._count_values)
         self._core = core
+        self._store = store
         self._rules = rules
-        self._reaches = {name: RuleReach(rule.row_check, triggers, derivers) for name, rule in rules.items()}
+        self._reaches = {name: RuleReach(rule.row_check, triggers, store.derivers) for name, rule in rules.items()}
         self._triggers_by_rule = {name: reach.triggers.copy() for name, reach in self._reaches.items()}
         for name, rule in rules.items():
             self._triggers_by_rule[name] += [
@@ -69,6 +92,32 @@ class RuleWatch:
         """Implement `AlarmRules`."""
         quads = (quad for each in (delta, *delta.displaced) for quad in chain(each.inserted, each.deleted))
         return any(reach.includes(quad) for quad in quads for reach in self._reaches.values())
+
+    def relates_readings(self, effects: Sequence[Effect]) -> bool:
+        """Implement `AlarmRules`."""
+        kinds = set(map(_ElementKind.of, effects))
+        for name, rule in self._rules.items():
+            # A rule on one node relates readings only if inputs replace several of that node's values.
+            is_on_one_node = rule.query.shape.has_one_reading and not self._reaches[name].is_indirect
+            if len(self._select_read_properties(name, kinds)) > is_on_one_node:
+                return True
+        return False
+
+    def record_late_readings(self, elements: Elements, plan: ElementPlan) -> set[Quad]:
+        """Implement `AlarmRules`."""
+        return self.late_readings.record(elements, plan, self._store.match_quads)
+
+    def _count_values(self, name: str, effect: Effect) -> int:
+        return len(self._select_read_properties(name, [_ElementKind.of(effect)]))
+
+    def _select_read_properties(self, name: str, kinds: Iterable[_ElementKind]) -> set[NamedNode]:
+        reach = self._reaches[name]
+        quantities = set() if reach.is_indirect else self._rules[name].query.shape.quantities
+        properties: set[NamedNode] = set()
+        for kind in kinds:
+            if not (quantities and kind.quantities and quantities.isdisjoint(kind.quantities)):
+                properties.update(filter(reach.can_match, kind.properties))
+        return properties
 
     def is_behind(self) -> bool:
         """Implement `AlarmRules`."""

@@ -32,6 +32,7 @@ class AlarmConfig:
     value: str = ""
     graph: str = ""
     max_age: str = "30d"
+    late: str = ""
 
     @property
     def is_enabled(self) -> bool:

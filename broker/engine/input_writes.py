@@ -11,12 +11,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import accumulate
 
 from triplewire.broker.errors import BrokerError, ValidationFailed
 from triplewire.broker.model import ElementOutcome, Splitting, Steps, Update, UpdateResult, Wait
-from triplewire.broker.readings.step_keys import replace_with_step_key
+from triplewire.broker.readings.step_keys import build_finish, replace_with_step_key
 from triplewire.broker.update.combined import select_elements
 
 from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written
@@ -106,11 +107,14 @@ class InputWriter:
                     pass  # the whole message has passed the check, so only a state in between is invalid
                 case BrokerError() as error:
                     raise error
+        if queue.finish is not None:
+            with suppress(BrokerError):  # the message is applied, so its sender must not be told to repeat it
+                await self._submit_update(queue.finish)
         return queue.result
 
 
 class _StepQueue:
-    """The remaining steps of one message, and the joint `result` of the finished ones."""
+    """The remaining steps of one message, the joint `result` of the finished ones, and any update to `finish` with."""
 
     def __init__(self, message: Update, steps: Steps) -> None:
         assert message.elements is not None
@@ -127,6 +131,9 @@ class _StepQueue:
         self._join_count = 1
         self._outcomes = [ElementOutcome.CHANGED] * count
         self.result = UpdateResult()
+        self.finish = None
+        if self._elements.content_digest:
+            self.finish = build_finish(message, self._last_number + len(self._order))
 
     def peek(self) -> Sequence[Update]:
         """Return the updates of the next steps, as many as a series can take."""

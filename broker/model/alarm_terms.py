@@ -22,6 +22,7 @@ SEEN_AT = NamedNode(f"{NAMESPACE}seenAt")
 SEEN_BY = NamedNode(f"{NAMESPACE}seenBy")
 CLEARED_AT = NamedNode(f"{NAMESPACE}clearedAt")
 ENDED_AT = NamedNode(f"{NAMESPACE}endedAt")
+LATE = NamedNode(f"{NAMESPACE}late")
 MISSING_SINCE = NamedNode(f"{NAMESPACE}missingSince")
 SEEN_BEFORE_MISSING = NamedNode(f"{NAMESPACE}seenBeforeMissing")
 SEEN_WHILE_MISSING = NamedNode(f"{NAMESPACE}seenWhileMissing")
@@ -44,6 +45,8 @@ class RuleTerms(NamedTuple):
         pending_for: The property from a pending alarm to its key.
         pending_since, pending_value, pending_unit: These describe the row that has made an alarm pending.
         noticed_at: The time at which the broker saw that row.
+        pending_row: The ID of a row that keeps an alarm pending, if its key can have several.
+        late_for, late_from, late_until: The key and the period of late readings that have yet to be judged.
     """
 
     rule: NamedNode
@@ -54,6 +57,10 @@ class RuleTerms(NamedTuple):
     pending_value: NamedNode
     pending_unit: NamedNode
     noticed_at: NamedNode
+    pending_row: NamedNode
+    late_for: NamedNode
+    late_from: NamedNode
+    late_until: NamedNode
 
     @classmethod
     def from_name(cls, name: str) -> RuleTerms:
@@ -68,6 +75,10 @@ class RuleTerms(NamedTuple):
             pending_value=NamedNode(f"{iri}#pendingValue"),
             pending_unit=NamedNode(f"{iri}#pendingUnit"),
             noticed_at=NamedNode(f"{iri}#noticedAt"),
+            pending_row=NamedNode(f"{iri}#pendingRow"),
+            late_for=NamedNode(f"{iri}#lateFor"),
+            late_from=NamedNode(f"{iri}#lateFrom"),
+            late_until=NamedNode(f"{iri}#lateUntil"),
         )
 
 

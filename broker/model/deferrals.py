@@ -40,9 +40,13 @@ class Wait(NamedTuple):
 
 
 class BatchCuts(NamedTuple):
-    """An instruction to submit the messages of a batch as several batches, with these numbers of messages."""
+    """An instruction to submit the messages of a batch as several batches, with these numbers of messages.
+
+    With `may_reorder`, the order of the messages within each of those batches does not matter.
+    """
 
     sizes: Sequence[int]
+    may_reorder: bool = False
 
 
 class Steps(NamedTuple):

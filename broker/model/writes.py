@@ -85,12 +85,14 @@ class Elements(NamedTuple):
         before: An update that precedes the elements.
         times: The time of each element, if no element may replace a newer one.
         must_match: Whether to write nothing, and not use up the idempotency key, if an element matches nothing.
-        is_trial: Whether to write nothing in any case, and only report the outcomes or the error.
+        is_trial: Whether to write nothing in any case, and only report the outcomes or the error. The trial of a
+            batch gets its cuts instead.
         message_sizes: For a batch, the number of elements from each of its messages.
         repeats_past: Whether the message is a feed's document, which lists old readings beside the new ones.
         claim: A new object for each submission. Without it, the store never defers the update.
         outdated: For a step, the indexes of the elements that count as late in any case.
         message_delta: For any step but the last, the expected net change of its whole message.
+        content_digest: For a message without a key of its sender, the digest by which its repetition is recognized.
     """
 
     updates: Sequence[Update]
@@ -104,6 +106,7 @@ class Elements(NamedTuple):
     claim: Claim | None = None
     outdated: AbstractSet[int] = frozenset()
     message_delta: QuadDelta | None = None
+    content_digest: str = ""
 
     @property
     def is_batch(self) -> bool:

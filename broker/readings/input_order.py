@@ -3,7 +3,7 @@
 Otherwise the store *defers* the update, for the first of these reasons:
 
 1. An earlier update of one of its sensors is deferred. If this one overtook it, that one's readings would be late.
-2. It is a batch or a message that would hide a reading (`steps.py`).
+2. It is a batch or a message that must be several writes (`steps.py`).
 3. The alarm rules can read it, and have yet to judge the readings that it would replace.
 
 The core does not wait for a deferred update. `broker/engine/input_writes.py` continues with it on the event loop.
@@ -12,17 +12,19 @@ The core does not wait for a deferred update. `broker/engine/input_writes.py` co
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
+from datetime import timedelta
 from typing import Protocol
 
 from pyoxigraph import Quad
 
 from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, QuadDelta, Splitting, Steps, Wait
+from triplewire.broker.update.effects import Effect
 
 from .elements import ElementPlan
 from .lateness import Slot, list_slots
 from .step_keys import Progress
-from .steps import Readings, list_messages
+from .steps import MAX_RELATED_SPAN, Readings, list_messages
 
 log = logging.getLogger("triplewire.broker.automation")
 
@@ -32,6 +34,12 @@ class AlarmRules(Protocol):
 
     def can_read(self, delta: QuadDelta) -> bool:
         """Check whether a delta, or one of its displaced readings, can affect a rule, even indirectly."""
+
+    def relates_readings(self, effects: Sequence[Effect]) -> bool:
+        """Check whether a rule compares one of the values that some elements replace with another reading."""
+
+    def record_late_readings(self, elements: Elements, plan: ElementPlan) -> set[Quad]:
+        """Take note of the late readings of an update, and return the quads that must be written with it."""
 
     def is_behind(self) -> bool:
         """Check whether inputs must wait for a rule. Any thread may call this."""
@@ -55,13 +63,20 @@ class InputOrder:
         if elements.claim is None:
             return None
         deferral: Deferral | None = self._wait_for_earlier_updates(elements, plan)
-        if deferral is None and self._may_need_split(elements, delta):
-            deferral = self._split(elements, plan, delta)
+        if deferral is None and elements.splitting is not Splitting.NEVER and len(elements.updates) > 1:
+            max_span = self._find_max_span(elements, plan)
+            if max_span is MAX_RELATED_SPAN or self._may_hide_reading(elements, delta):
+                deferral = self._split(elements, plan, delta, max_span)
         if deferral is None and self._are_rules_behind() and self._can_rules_read(delta):
             deferral = Wait((), self._are_rules_behind)
         if deferral is not None:
             self._register(elements, plan)
         return deferral
+
+    def propose_cuts(self, batch: Elements, plan: ElementPlan) -> BatchCuts:
+        """Return the parts of a batch that is only a trial, because its messages cannot share an idempotency key."""
+        readings = Readings(batch, plan.effects, self._view_asserted_quads(), self._find_max_span(batch, plan))
+        return BatchCuts(readings.cut_batch(), may_reorder=not self._do_rules_relate(plan))
 
     def resume(self, rest: Elements, plan: ElementPlan, delta: QuadDelta, progress: Progress) -> Deferral:
         """Return how to continue with the `rest` of an interrupted message."""
@@ -95,10 +110,16 @@ class InputOrder:
     def _can_rules_read(self, delta: QuadDelta) -> bool:
         return self.rules is not None and self.rules.can_read(delta)
 
-    def _may_need_split(self, elements: Elements, delta: QuadDelta) -> bool:
-        """Rule out the usual update cheaply, and those to which the rule of steps does not apply."""
-        if elements.splitting is Splitting.NEVER or len(elements.updates) < 2:
-            return False
+    def _do_rules_relate(self, plan: ElementPlan) -> bool:
+        return self.rules is not None and self.rules.relates_readings(plan.effects)
+
+    def _find_max_span(self, elements: Elements, plan: ElementPlan) -> timedelta:
+        """Return the span of one write, which is unlimited if that makes no difference to these elements."""
+        is_long = bool(elements.times) and max(elements.times) - min(elements.times) > MAX_RELATED_SPAN
+        return MAX_RELATED_SPAN if is_long and self._do_rules_relate(plan) else timedelta.max
+
+    def _may_hide_reading(self, elements: Elements, delta: QuadDelta) -> bool:
+        """Rule out the usual update cheaply, and those in which a reading may hide another."""
         if elements.splitting is Splitting.ALWAYS:
             moments = (set(elements.times[each.start : each.stop]) for each in list_messages(elements))
             return bool(delta.displaced) or any(len(times) > 1 for times in moments)
@@ -114,11 +135,12 @@ class InputOrder:
             )
         return bool(elements.times) and self._can_rules_read(delta)
 
-    def _split(self, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> BatchCuts | Steps | None:
-        readings = Readings(elements, plan.effects, self._view_asserted_quads())
+    def _split(self, elements: Elements, plan: ElementPlan, delta: QuadDelta, max_span: timedelta) -> Deferral | None:
+        readings = Readings(elements, plan.effects, self._view_asserted_quads(), max_span)
         if elements.is_batch:
             sizes = readings.cut_batch()
             return BatchCuts(sizes) if len(sizes) > 1 else None
+        readings.drop_repeated_moments()
         if readings.needs_steps(range(len(elements.updates))):
             return Steps(readings.split_into_steps(), readings.outdated, delta)
         return None

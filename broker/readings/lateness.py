@@ -2,7 +2,8 @@
 
 An element's time is the value of some property of some subject, which together are a *slot*. The element is *late* if
 it deletes a later time from that slot. A time in the future is not trusted: it never replaces a plausible time, and
-any reading replaces it. So the dataset ends with the same reading in whichever order the readings arrive.
+any reading replaces it. So the dataset ends with the same reading in whichever order the readings arrive. A slot
+without a plausible time takes one that is up to a day ahead, as from a device whose local time is read as UTC.
 
 A late element can also add an *observation*: a resource with the reading's time, which replaces nothing. That is right
 in any order, so the dataset gets it.
@@ -19,17 +20,18 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from triplewire.broker.model import ElementOutcome
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.times import MAX_CLOCK_SKEW
 
 Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
 
-_MAX_CLOCK_SKEW = timedelta(minutes=5)
+_MAX_ZONE_ERROR = timedelta(days=1)
 _TIME_DATATYPES = {NamedNode(f"{XSD}dateTime"), NamedNode(f"{XSD}dateTimeStamp")}
 NO_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 def compute_horizon() -> datetime:
     """Return the latest time that is plausible for a reading."""
-    return datetime.now(UTC) + _MAX_CLOCK_SKEW
+    return datetime.now(UTC) + MAX_CLOCK_SKEW
 
 
 def list_slots(effect: Effect, time: datetime) -> list[Slot]:
@@ -46,6 +48,7 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     horizon = compute_horizon()
     if _are_in_order(effects, times, horizon):
         return {}
+    first_horizon = horizon - MAX_CLOCK_SKEW + _MAX_ZONE_ERROR
     newest_by_slot: dict[Slot, datetime] = {}  # the plausible time that a slot has without the outdated elements
     outcomes = {}
     for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
@@ -57,7 +60,7 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
         newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=NO_TIME)
         if time < newest:
             outcomes[index] = ElementOutcome.LATE
-        elif time > horizon and newest != NO_TIME:
+        elif slots and time > (first_horizon if newest == NO_TIME else horizon):
             outcomes[index] = ElementOutcome.FUTURE
         else:
             newest_by_slot.update(dict.fromkeys(slots, time if time <= horizon else NO_TIME))
@@ -68,7 +71,7 @@ def _are_in_order(effects: Sequence[Effect], times: Sequence[datetime], horizon:
     """Check cheaply for the usual case, in which no element is from the future or deletes a later time."""
     for effect, time in zip(effects, times, strict=True):
         for quad in effect.deleted:
-            if (_read_time(quad.object) or time) > time:
+            if (read_time(quad.object) or time) > time:
                 return False
     return max(times) <= horizon
 
@@ -97,11 +100,12 @@ def parse_reading_time(text: str) -> datetime:
 def list_times(quads: Iterable[Quad]) -> Iterator[tuple[Slot, datetime]]:
     """Yield the slot and the time of each quad whose object is a time."""
     for quad in quads:
-        if (time := _read_time(quad.object)) is not None:
+        if (time := read_time(quad.object)) is not None:
             yield (quad.subject, quad.predicate, quad.graph_name), time
 
 
-def _read_time(term: object) -> datetime | None:
+def read_time(term: object) -> datetime | None:
+    """Return the time of an xsd:dateTime, or None for any other term."""
     if type(term) is not Literal or term.datatype not in _TIME_DATATYPES:
         return None
     try:

@@ -1,26 +1,19 @@
-"""The rule that **one write never holds two new readings of the same value of a sensor**.
+"""Where a write ends: the cuts of a batch, and the steps of a message.
 
-Subscribers and alarm rules see only the net change of a write, in which a reading hides the one before it. So a batch
-ends before a message that would hide an earlier one, and a message that would hide one of its own readings is split
-into *steps*. The steps follow the readings' times, with one step for each moment. The dataset thus passes through the
-same states as if each moment had come in a message of its own.
-
-The rule is applied to the quads that the elements name when they are planned, so it does not matter
+The rules of the package are applied to the quads that the elements name when they are planned, so it does not matter
 how an update finds its sensor. A *sensor* is a subject that gets the element's time, and a *value* is a property of
-that subject which some element replaces. A reading is *new* unless it is late (`lateness.py`).
+that subject which some element replaces. A reading is *new* unless it is late.
 
 A feed repeats its past in each document. Of a sensor without a stored time, it therefore has only these new readings:
 the newest one, and those that are later than all stored times of the feed's other sensors.
-
-`input_order.py` decides when the rule applies, and `broker/engine/input_writes.py` writes the steps.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Container, Iterable, Sequence
-from datetime import datetime
-from itertools import accumulate, pairwise
+from datetime import datetime, timedelta
+from itertools import accumulate, groupby, pairwise
 from typing import Any, TypeAlias
 
 from pyoxigraph import Quad
@@ -29,6 +22,8 @@ from triplewire.broker.model import Elements, Splitting
 from triplewire.broker.update.effects import Effect
 
 from .lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
+
+MAX_RELATED_SPAN = timedelta(seconds=1)  # of the readings in one write, if a rule relates several
 
 _Values: TypeAlias = dict[Slot, set[Any]]  # the objects that each property gets
 
@@ -47,14 +42,20 @@ def sort_by_time(elements: Elements) -> list[int]:
 class Readings:
     """The new readings among some elements, whose `effects` are those of running them all on `store`, in order.
 
+    `max_span` is the longest time between two new readings of one write.
+
     Attributes:
-        outdated: The indexes of a feed's elements that are not new, although no stored time makes them late.
+        outdated: The indexes of the elements that are not new, although no stored time makes them late.
     """
 
-    def __init__(self, elements: Elements, effects: Sequence[Effect], store: Container[Quad]) -> None:
+    def __init__(
+        self, elements: Elements, effects: Sequence[Effect], store: Container[Quad], max_span: timedelta = timedelta.max
+    ) -> None:
         self.outdated: set[int] = set()
         self._elements = elements
         self._effects = effects
+        self._store = store
+        self._max_span = max_span
         deleted = {quad for effect in effects for quad in effect.deleted}
         self._replaced = set(map(_get_slot, deleted))
         self._new_values: dict[int, _Values] = {}  # by the index of the element
@@ -94,18 +95,48 @@ class Readings:
                 values[slot].add(quad.object)
         return values
 
+    def drop_repeated_moments(self) -> None:
+        """Treat a message's earlier values at a sensor's stored time as outdated, if the last one is stored."""
+        last_values: dict[tuple[datetime, frozenset[Slot]], _Values] = {}
+        for index, values in reversed(list(self._new_values.items())):
+            last = last_values.setdefault((self._elements.times[index], frozenset(values)), values)
+            if last != values and self._is_stored(last):
+                del self._new_values[index]
+                self.outdated.add(index)
+
+    def _is_stored(self, values: _Values) -> bool:
+        return all(Quad(*slot[:2], term, slot[2]) in self._store for slot, terms in values.items() for term in terms)
+
+    def _divide_into_writes(self, units: Iterable[Sequence[int]], max_span: timedelta) -> list[list[Sequence[int]]]:
+        """Group consecutive units, which are the indexes of elements that stay together, into the fewest writes."""
+        writes: list[list[Sequence[int]]] = [[]]
+        written: _Values = {}
+        bounds: list[datetime] = []  # the first and the last time in the last write
+        for unit in units:
+            new_indexes = [index for index in unit if index in self._new_values]
+            times = [self._elements.times[index] for index in new_indexes] if self._elements.times else []
+            is_too_long = bool(bounds and times) and max(*bounds, *times) - min(*bounds, *times) > max_span
+            if is_too_long or any(self._hides(index, written) for index in new_indexes):
+                writes.append([])
+                written = {}
+                bounds = []
+            writes[-1].append(unit)
+            if times:
+                bounds = [min(bounds + times), max(bounds + times)]
+            for index in new_indexes:
+                written |= self._new_values[index]
+        return writes
+
     def _hides(self, index: int, written: _Values) -> bool:
-        """Check whether an element would hide one of the values that the same write has so far."""
-        values = self._new_values.get(index, {})
-        return any(written.get(slot, objects) != objects for slot, objects in values.items())
+        """Check whether a new element would hide one of the values that the same write has so far."""
+        return any(written.get(slot, objects) != objects for slot, objects in self._new_values[index].items())
 
     def needs_steps(self, message: range) -> bool:
         """Check whether the elements of one message must not be one write."""
-        written: _Values = {}
-        for index in message:
-            if self._hides(index, written):
-                return True
-            written |= self._new_values.get(index, {})
+        if len(message) < 2:
+            return False
+        if len(self._divide_into_writes(zip(message), self._max_span)) > 1:
+            return True
         return self._elements.splitting is Splitting.ALWAYS and self._has_subject_with_two_moments(message)
 
     def _has_subject_with_two_moments(self, message: range) -> bool:
@@ -119,34 +150,17 @@ class Readings:
 
     def split_into_steps(self) -> list[list[int]]:
         """Return the indexes of each step's elements. An element that is not new begins no step."""
-        steps: list[list[int]] = [[]]
-        written: _Values = {}
-        moment = None
-        for index in sort_by_time(self._elements):
-            if index in self._new_values:
-                time = self._elements.times[index]
-                if moment not in {None, time} or self._hides(index, written):
-                    steps.append([])
-                    written = {}
-                moment = time
-                written |= self._new_values[index]
-            steps[-1].append(index)
-        return steps
+        writes = self._divide_into_writes(zip(sort_by_time(self._elements)), timedelta())
+        return [[index for (index,) in write] for write in writes]
 
     def cut_batch(self) -> list[int]:
         """Return the numbers of consecutive messages that can share a write. A message that needs steps stays alone."""
         sizes: list[int] = []
-        written: _Values = {}
-        is_closed = True
-        for message in list_messages(self._elements):
-            is_alone = self.needs_steps(message)
-            if is_closed or is_alone or any(self._hides(index, written) for index in message):
-                sizes.append(0)
-                written = {}
-            sizes[-1] += 1
-            is_closed = is_alone
-            for index in message:
-                written |= self._new_values.get(index, {})
+        for are_alone, messages in groupby(list_messages(self._elements), self.needs_steps):
+            if are_alone:
+                sizes += [1 for _ in messages]
+            else:
+                sizes += map(len, self._divide_into_writes(messages, self._max_span))
         return sizes
 
 

@@ -48,6 +48,7 @@ def encode_request(update: Update) -> bytes:
         "message_sizes": elements.message_sizes,
         "splitting": elements.splitting,
         "repeats_past": elements.repeats_past,
+        "content_digest": elements.content_digest,
     }
     return json.dumps(document | encode_rights(update.rights)).encode()
 
@@ -61,7 +62,9 @@ def decode_response(body: bytes) -> UpdateResult:
             was_already_applied=document["replayed"],
             element_outcomes=None if outcomes is None else list(map(ElementOutcome, outcomes)),
             late_readings=list(map(_decode_late_reading, document.get("late", ()))),
-            deferral=BatchCuts(document["batches"]) if "batches" in document else None,
+            deferral=BatchCuts(document["batches"], bool(document.get("may_reorder")))
+            if "batches" in document
+            else None,
         )
     except (ValueError, KeyError, TypeError):
         raise EndpointError(f"the leader answered {body[:200]!r}") from None
@@ -99,6 +102,7 @@ def _decode_request(body: bytes) -> Update:
             splitting=Splitting(document.get("splitting", Splitting.NEVER)),
             repeats_past=bool(document.get("repeats_past")),
             claim=Claim(),
+            content_digest=str(document.get("content_digest", "")),
         )
         if elements.message_sizes and sum(elements.message_sizes) != len(elements.updates):
             raise MalformedRequest("each element must belong to a message")
@@ -128,4 +132,5 @@ class ForwardedElementGate:
             document["late"] = list(map(_encode_late_reading, list_late_readings(result.delta)))
         if isinstance(result.deferral, BatchCuts):
             document["batches"] = result.deferral.sizes
+            document["may_reorder"] = result.deferral.may_reorder
         await response.send(200, JSON_CONTENT_TYPE, json.dumps(document).encode())

@@ -191,6 +191,8 @@ class EmbeddedStore:
         if progress := self.idempotency_tracker.find_progress(update):
             raise WriteDeferred(self._plan_remaining_steps(update, elements, progress))
         plan, delta = self._plan_elements(update)
+        if elements.is_trial and elements.is_batch:
+            raise WriteDeferred(self.input_order.propose_cuts(elements, plan))
         _check_must_change(update, delta)
         if elements.is_trial or (elements.must_match and ElementOutcome.UNMATCHED in plan.outcomes):
             self.derivers.check_violations(delta, rights)
@@ -204,8 +206,19 @@ class EmbeddedStore:
                 self.derivers.check_violations(delta, rights)
             raise WriteDeferred(deferral)
         else:
+            delta = self._add_late_marks(update, elements, plan, delta)
             self._write_delta(delta, before_write, update)
         return delta
+
+    def _add_late_marks(self, update: Update, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> QuadDelta:
+        """Extend a delta by the notes from which alarm rules judge its late readings, even after a kill."""
+        rules = self.input_order.rules
+        if rules is None or not delta.displaced or not (marks := rules.record_late_readings(elements, plan)):
+            return delta
+        marks = {quad for quad in marks if quad not in self.dataset.store}
+        marked = replace(plan.delta, inserted={*plan.delta.inserted, *marks})
+        marked = add_implicitly_created_graphs(self.dataset.store, marked)
+        return self.derivers.add_consequences(marked, update.rights).with_elements(plan.outcomes, delta.displaced)
 
     def _plan_elements(self, update: Update) -> tuple[ElementPlan, QuadDelta]:
         plan = self._planning.plan_elements(self.derivers.view_asserted_quads(), update)

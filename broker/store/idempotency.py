@@ -44,7 +44,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
-from triplewire.broker.readings.step_keys import Progress, read_progress
+from triplewire.broker.readings.step_keys import Progress, find_step_name, read_progress
 from triplewire.broker.rights import strip_issuer
 from triplewire.broker.runtime.file_guard import guard_file
 
@@ -103,9 +103,7 @@ class IdempotencyTracker:
         elements = update.elements
         if elements is None or not elements.times or elements.splitting is Splitting.NEVER:
             return None
-        last_step = self._receipts.find_last_step(
-            update.sender_client_id, update.idempotency_key, update.request_digest
-        )
+        last_step = self._receipts.find_last_step(find_step_name(update)) if self._receipts.has_steps else None
         return None if last_step is None else read_progress(last_step, elements)
 
     def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:

@@ -27,7 +27,7 @@ from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReu
 from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.model.key_owners import split_key_owner
-from triplewire.broker.readings.step_keys import STEP_SENDER, derive_step_name
+from triplewire.broker.readings.step_keys import FINISHED, STEP_SENDER, derive_step_name
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 MAX_NUMBERED_KEY_PREFIXES = 10_000
@@ -161,11 +161,14 @@ class IdempotencyReceiptTable:
                 return self._find_of_sender(client_id, key, fingerprint)
         return receipt
 
-    def find_last_step(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
-        """Return the receipt of the last applied step of the message with this key, or None."""
-        if not self._receipts_by_key_prefix.has_sender(STEP_SENDER):
-            return None
-        receipts = self._receipts_by_key_prefix.get(STEP_SENDER, derive_step_name(sender, key, fingerprint))
+    @property
+    def has_steps(self) -> bool:
+        """Whether any step of a message has a receipt."""
+        return self._receipts_by_key_prefix.has_sender(STEP_SENDER)
+
+    def find_last_step(self, name: str) -> IdempotencyReceipt | None:
+        """Return the receipt of the last applied step whose key has this name, or None."""
+        receipts = self._receipts_by_key_prefix.get(STEP_SENDER, name)
         return receipts[max(receipts)] if receipts else None
 
     def _find_retry(self, senders: Iterable[str], key: str, fingerprint: str) -> IdempotencyReceipt | None:
@@ -197,6 +200,9 @@ class IdempotencyReceiptTable:
 
     def add(self, receipt: IdempotencyReceipt) -> None:
         """Store the outcome of an applied request under its sender and idempotency key."""
+        if (receipt.sender_client_id, receipt.request_digest) == (STEP_SENDER, FINISHED):
+            self._remove_steps(receipt.key.rpartition(":")[0])
+            return
         if receipt.applied_at_ms >= self._next_purge_at_ms:
             self._purge()
             self._next_purge_at_ms = receipt.applied_at_ms + _EXPIRED_RECEIPT_PURGE_INTERVAL_MS
@@ -213,8 +219,10 @@ class IdempotencyReceiptTable:
                 self._mark_busy(receipt.sender_client_id, numbered.name)
         elif not self._is_expired(receipt):
             self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
-        if last_step := self.find_last_step(receipt.sender_client_id, receipt.key, receipt.request_digest):
-            self._retire_steps(last_step.key.rpartition(":")[0])
+        if self.has_steps:
+            name = derive_step_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
+            if self.find_last_step(name):
+                self._retire_steps(name)
 
     def _retire_steps(self, name: str) -> None:
         """Forget the steps of a finished message, but not at once, because Kafka can roll its last step back."""
@@ -222,8 +230,11 @@ class IdempotencyReceiptTable:
         if len(self._finished_step_names) > _MAX_FINISHED_STEP_NAMES:
             oldest = next(iter(self._finished_step_names))
             del self._finished_step_names[oldest]
-            self._receipts_by_key_prefix.remove(STEP_SENDER, oldest)
-            self._busy_key_prefixes.pop((STEP_SENDER, oldest), None)
+            self._remove_steps(oldest)
+
+    def _remove_steps(self, name: str) -> None:
+        self._receipts_by_key_prefix.remove(STEP_SENDER, name)
+        self._busy_key_prefixes.pop((STEP_SENDER, name), None)
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
         """Forget the idempotency key and outcome of a request whose change was rolled back."""

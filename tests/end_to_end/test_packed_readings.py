@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
@@ -19,6 +20,7 @@ from support.reloading import write_settings
 from support.running import RunningBroker, free_port
 from support.sharing import SharedDatasetCluster
 from support.waiting import wait_until
+from support.webhooks import WebhookServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
 
@@ -81,8 +83,14 @@ class Site:
     def kill_while_busy(self, count=2):
         for _ in range(count):
             wait_for_more_alarms(self)
-            self._broker.kill()
-            self._start()
+            self.restart()
+
+    def kill(self):
+        self._broker.kill()
+
+    def restart(self):
+        self.kill()
+        self._start()
 
     def __enter__(self):
         return self
@@ -183,3 +191,130 @@ def test_kafka_input_with_a_takeover(tmp_path, kafka):
         assert_equal_to_model(cluster.writer(), has_observations=True)
     finally:
         cluster.stop()
+
+
+# --- rules over two readings ----------------------------------------------------------------------------------------
+
+STATES = packed.generate_states(random.Random(7), 500)
+PAIR_ALARMS = packed.compute_pair_alarms(STATES)
+
+
+def select_ended_alarms(broker):
+    return sorted((key.rpartition("/")[2], *times) for key, *times in select(broker, packed.ENDED_ALARMS))
+
+
+def assert_equal_to_pair_model(site):
+    assert {key for key, _, _ in PAIR_ALARMS} == {*packed.ROOMS, "both"}
+    wait_until(lambda: [STATES[-1]["time"]] in select(site, "SELECT ?time { [] :time ?time }"), 120)
+    wait_until(lambda: not select(site, "SELECT * { ?key <urn:triplewire:openAlarm> ?alarm }"))
+    assert select_ended_alarms(site) == PAIR_ALARMS
+
+
+@pytest.mark.parametrize(
+    ("pack", "batch"), [(packed.pack_singly, 1), (packed.pack_singly, 200), (packed.pack_as_uploads, 200)]
+)
+def test_rules_over_two_readings_in_a_backlog(tmp_path, mosquitto, pack, batch):
+    input_ = packed.STATES_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": batch}
+    with Site(tmp_path, inputs={"a": input_}, alarms=packed.PAIR_RULES) as site:
+        update(site, packed.ROOMS_REGISTER)
+        publish_all(mosquitto, pack(random.Random(8), STATES))
+        wait_until(lambda: select(site, packed.ENDED_ALARMS), 120)
+        site.restart()
+        assert_equal_to_pair_model(site)
+
+
+def produce_without_keys(kafka, topic, readings):
+    """Spread the readings over three partitions, and leave a fourth one idle."""
+    rng = random.Random(9)
+    first_ms = int(time.time() * 1000) - len(readings)
+    records = [
+        {"value": json.dumps([each]).encode(), "partition": rng.randrange(3), "timestamp_ms": first_ms + number}
+        for number, each in enumerate(readings)
+    ]
+    produce(kafka, topic, records)
+
+
+@pytest.mark.parametrize("batch", [1, 200])
+def test_kafka_backlog_without_keys(tmp_path, kafka, batch):
+    inputs = {}
+    for name, form in ("a", packed.LONG_FORM), ("b", packed.STATES_FORM):
+        topic = f"unkeyed-{uuid.uuid4().hex}"
+        create_topic(kafka, topic, 4)
+        inputs[name] = form | {"url": f"kafka://{kafka.address}/{topic}", "batch": batch}
+    produce_without_keys(kafka, inputs["a"]["url"].rpartition("/")[2], READINGS)
+    with Site(tmp_path / "single", inputs={"a": inputs["a"]}, **RULES) as site:
+        site.kill_while_busy(1)
+        assert_equal_to_model(site, has_observations=True)
+    with Site(tmp_path / "pairs", inputs={"b": inputs["b"]}, alarms=packed.PAIR_RULES) as site:
+        update(site, packed.ROOMS_REGISTER)
+        site.kill()
+        produce_without_keys(kafka, topic, STATES)
+        site.restart()
+        assert_equal_to_pair_model(site)
+
+
+def test_partitions_with_their_own_sensors_still_fill_batches(tmp_path, kafka):
+    topic = f"keyed-{uuid.uuid4().hex}"
+    create_topic(kafka, topic, 3)
+    readings = [packed.build_reading(f"s{number}", number, 4) for number in range(300)]
+    produce_without_keys(kafka, topic, readings)
+    input_ = packed.LONG_FORM | {"url": f"kafka://{kafka.address}/{topic}", "batch": 100}
+    with Site(tmp_path, inputs={"a": input_}, **RULES) as site:
+        wait_until(lambda: len(select(site, "SELECT * { [] :observedAt ?time }")) == len(readings), 120)
+        assert httpx.get(f"{site.http}/health").json()["journal"]["last_sequence"] < 30
+
+
+# --- late readings --------------------------------------------------------------------------------------------------
+
+LATE_RULE = packed.DELAYED | {
+    "query": "SELECT * { ?sensor :reading [ :property :value ; :value ?value ; :time ?time ] }",
+    "value": "value",
+    "late": "1d",
+}
+LATE_MARKS = "SELECT * { ?mark <urn:triplewire:alarms:high#lateFor> ?key }"
+
+
+@pytest.mark.parametrize("order", [list, reversed], ids=["oldest_first", "newest_first"])
+def test_backlog_after_a_live_reading_raises_the_same_alarms_once(tmp_path, order):
+    def post_all(site, messages):
+        for message in messages:
+            httpx.post(f"{site.http}/inputs/a", json=message, timeout=120).raise_for_status()
+
+    readings = packed.generate_readings(random.Random(10), 60, jitter=(0,))
+    count = len(packed.SENSORS)
+    backlog = [*order(packed.pack_as_uploads(random.Random(11), readings[count:-count], sizes=(1, 3, 20)))]
+    input_ = packed.SHORT_FORM | {"receive": True, "history": "readings"}
+    with Site(tmp_path / "live", inputs={"a": input_}, alarms={"high": LATE_RULE}) as site:
+        post_all(site, [readings])
+        expected = select_ended_alarms(site)
+    assert [alarm[:2] for alarm in expected] == packed.compute_alarms(readings)
+
+    pager = WebhookServer().start()
+    output = {
+        "url": pager.url,
+        "query": "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }",
+        "body": '["page", "$alarm"]',
+        "body_removed": '["clear", "$alarm"]',
+    }
+    with Site(tmp_path, inputs={"a": input_}, alarms={"high": LATE_RULE}, outputs={"pager": output}) as site:
+        post_all(site, [readings[:count], readings[-count:]])
+        third = len(backlog) // 3
+        post_all(site, backlog[:third])
+        wait_until(lambda: select(site, packed.ENDED_ALARMS))  # so the rest arrives after a pause
+        post_all(site, backlog[third:])
+        site.restart()
+        wait_until(lambda: not select(site, LATE_MARKS))
+        post_all(site, backlog)
+        wait_until(lambda: not select(site, LATE_MARKS))
+        assert select_ended_alarms(site) == expected
+        alarms = [alarm for (alarm,) in select(site, "SELECT ?alarm { ?alarm tw:late true ; tw:clearedAt [] }")]
+        assert len(alarms) == len(expected)
+        wait_until(lambda: len(list_pages(pager)) >= 2 * len(alarms))
+        assert sorted(list_pages(pager)) == sorted((kind, alarm) for alarm in alarms for kind in ("page", "clear"))
+        assert httpx.get(f"{site.http}/health").json()["alarms"]["of"]["high"]["warning"] == ""
+    pager.stop()
+
+
+def list_pages(pager):
+    """Return the distinct messages. After a kill, an output sends its last one again, with the same ID."""
+    return list({request.id: tuple(json.loads(request.body)) for request in pager.came}.values())

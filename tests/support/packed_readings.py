@@ -41,13 +41,13 @@ def read_sensor(iri):
     return iri.partition("sensor/")[2].removesuffix("/value")
 
 
-def generate_readings(rng, count):
+def generate_readings(rng, count, jitter=(0, 0, 2)):
     """Return `count` readings of each sensor, in the order of time. Each series begins and ends with a normal one."""
     readings = []
     for number in range(count):
         for sensor in SENSORS:
             value = rng.choice([4, 5, 7, 9, 10, 10]) if 0 < number < count - 1 else 4
-            readings.append(build_reading(sensor, 5 * number + rng.choice([0, 0, 2]), value))
+            readings.append(build_reading(sensor, 5 * number + rng.choice(jitter), value))
     return sorted(readings, key=lambda reading: reading["time"])
 
 
@@ -89,3 +89,62 @@ def pack_as_feed(rng, readings):
     while ends[-1] < len(readings):
         ends.append(ends[-1] + rng.randint(1, 50))
     return [readings[max(end - 70, 0) : end][::-1] for end in ends]
+
+
+# --- rules over two readings ----------------------------------------------------------------------------------------
+
+ROOMS = "pqr"
+ROOM_DEVICES = {"w1": "open", "w2": "open", "v": "heat"}
+STATES_FORM = {"each": "$body", "sensor": "id", "time": "time", "values": ["open", "heat"], "history": "readings"}
+ROOMS_REGISTER = "INSERT DATA {{ {} }}".format(
+    " ".join(f"<http://example.org/sensor/{room}-{name}> :in :{room} ." for room in ROOMS for name in ROOM_DEVICES)
+)
+_BOTH_ON = {"key": "key", "when": "?open = 1 && ?heat = 1", "for": "10m", "time": "time"}
+# Each rule names the time of only one reading, as a user would.
+PAIR_RULES = {
+    "rooms": _BOTH_ON
+    | {
+        "query": """SELECT * {
+            ?window :in ?key ; :reading [ :property :open ; :value ?open ; :time ?time ] .
+            ?valve :in ?key ; :reading [ :property :heat ; :value ?heat ] }"""
+    },
+    "combined": _BOTH_ON
+    | {
+        "query": """SELECT * { ?key :reading [ :property :open ; :value ?open ],
+            [ :property :heat ; :value ?heat ; :time ?time ] }"""
+    },
+}
+ENDED_ALARMS = """PREFIX tw: <urn:triplewire:>
+    SELECT ?key ?since ?end { [] tw:about ?key ; tw:since ?since ; tw:endedAt ?end }"""
+
+
+def generate_states(rng, count):
+    """Return about `count` states of rooms with two windows and a valve, and of a device that reports both separately.
+
+    Each state has a minute of its own. All devices begin and end switched off.
+    """
+    sources = [(f"{room}-{name}", quantity) for room in ROOMS for name, quantity in ROOM_DEVICES.items()]
+    sources += [("both", "open"), ("both", "heat")]
+    switches = [(rng.choice(sources), rng.randint(0, 1)) for _ in range(count)]
+    ends = [(source, 0) for source in sources]
+    return [
+        {"id": device, "time": build_reading(device, minute, value)["time"], quantity: value}
+        for minute, ((device, quantity), value) in enumerate([*ends, *switches, *ends])
+    ]
+
+
+def compute_pair_alarms(states):
+    """Return the key, the start and the end of each period in which something was both open and heated for `DELAY`."""
+    alarms, values, on_since = [], {}, {}
+    for state in states:
+        device, time, value = state.values()
+        key = device.partition("-")[0]
+        values[key, device, [*state][-1]] = value
+        is_on = {quantity for (other, _, quantity), on in values.items() if other == key and on} == {"open", "heat"}
+        if is_on:
+            on_since.setdefault(key, time)
+        elif (since := on_since.pop(key, None)) and datetime.fromisoformat(time) - datetime.fromisoformat(
+            since
+        ) >= DELAY:
+            alarms.append((key, since, time))
+    return sorted(alarms)

@@ -17,6 +17,7 @@ from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, pa
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
 
+from .shape import RuleShape, SingleReading
 from .text_values import format_text_test
 from .units import find_quantities, format_unit_triples
 
@@ -29,6 +30,9 @@ class AlarmQuery:
     Attributes:
         key, time, value: The variables that these settings name, including the `?`. `time` and `value` are empty
             strings if they are not set.
+        shape: The readings that the rule compares.
+        row_time: The variable with the time of a row's newest reading, or an empty string without `time`.
+        row_id: The variable that tells a key's rows apart, or an empty string if they need no ID or cannot have one.
         compared_variables: The names of the columns that the conditions use.
         quantities: The IRIs that the query names for the quantities that the rule stores, or else compares.
         base_declaration: The BASE with which an update must begin.
@@ -63,6 +67,14 @@ class AlarmQuery:
         self.using_clauses = ""
         self._graph_of_patterns = ""
         self._choose_dataset(graph)
+        self.shape = RuleShape(self._query, self._conditions, self.key, self.time)
+        self.row_time = self.time
+        self.row_id = ""
+        self._rows = self._query
+        if (extended := self.shape.extend_query(self._columns)) is not None:
+            self._rows = parse_query(extended.text, self._query.prologue)
+            self.row_time = extended.time
+            self.row_id = extended.row_id
 
     def _parse(self, text: str, prologue: Prologue) -> ParsedSparql[tree.Select]:
         check_query_limits(text, self._config.limits)
@@ -137,12 +149,18 @@ class AlarmQuery:
 
     def create_variable(self, stem: str) -> str:
         """Return a variable that begins with `stem`, and occurs in neither the query nor the conditions."""
-        used_names = [name for parsed in (self._query, *self._conditions) for name in parsed.variable_names()]
+        used_names = [name for parsed in (self._rows, *self._conditions) for name in parsed.variable_names()]
         return f"?{next(unused_variable_names(stem, used_names))}"
 
     def format_rows(self) -> str:
-        """Return the query as a sub-SELECT."""
-        parsed = self._query
+        """Return the query as a sub-SELECT, with the columns `row_time` and `row_id`."""
+        return self._format_sub_select(self._rows)
+
+    def format_past_rows(self, reading: SingleReading, points: str) -> str:
+        """Return the query as a sub-SELECT in which the pattern `points` binds the reading's value and time."""
+        return self._format_sub_select(parse_query(self.shape.replace_reading(reading, points), self._query.prologue))
+
+    def _format_sub_select(self, parsed: ParsedSparql[tree.Select]) -> str:
         select = parsed.syntax_tree
         rewriter = self._create_rewriter(parsed)
         if graphs := [*select.default_graphs, *select.named_graphs]:
@@ -170,6 +188,14 @@ class AlarmQuery:
         """Return the expression `until`, in brackets, or an empty string if the rule has none."""
         return "" if self._until is None else self._format_condition(self._until)
 
+    def format_is_normal(self) -> str:
+        """Return an expression that is true if a row lets an alarm clear."""
+        condition = f"!{self.format_when()}"
+        if until := self.format_until():
+            # A row that meets both conditions would raise the next alarm at once.
+            condition = f"{until} && COALESCE({condition}, true)"
+        return f"COALESCE({condition}, false)"
+
     def _format_condition(self, parsed: ParsedSparql[tree.Select]) -> str:
         rewriter = self._create_rewriter(parsed)
         expression = _get_expression(parsed)
@@ -183,7 +209,7 @@ class AlarmQuery:
     def _create_rewriter(self, parsed: ParsedSparql[tree.Select]) -> SparqlTextRewriter:
         rewriter = SparqlTextRewriter(parsed)
         copy_number = next(self._copy_numbers)
-        hidden_names = set(parsed.variable_names()).difference(self._columns)
+        hidden_names = set(parsed.variable_names()).difference(self._columns, [self.row_time[1:], self.row_id[1:]])
         for offset, text in zip(parsed.token_start_offsets, parsed.normalized_token_texts, strict=True):
             if text.startswith("_:"):  # a label may occur in only one basic graph pattern (SPARQL 1.1 Query, 4.1.4)
                 rewriter.replace(offset, offset + 1, f"{text}_{copy_number}")
@@ -191,7 +217,7 @@ class AlarmQuery:
                 # The analysis of NOW() allows only one BIND per variable, so each copy gets its own variable names.
                 rewriter.replace(offset, offset + 1, self.create_variable(f"{text[1:]}_{copy_number}_"))
         if self._graph_of_patterns:
-            for node in tree.walk(parsed.syntax_tree):
+            for node in tree.walk(parsed.syntax_tree, services=False):
                 if isinstance(node, tree.TriplesBlock):
                     start, end = node.start_offset, node.end_offset
                     triples = rewriter.text_between(start, end)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from datetime import timedelta
 
 from pyoxigraph import DefaultGraph, NamedNode
 
@@ -27,6 +28,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND
 
+from .late import LateRule
 from .query import AlarmQuery
 from .steps import StepWriter, format_in_graph
 
@@ -43,6 +45,9 @@ class AlarmRule:
         row_check: An update whose solutions are the rows with an invalid key or time, or for which a condition
             cannot be evaluated.
         key_count_query: The query for the number of keys that the rule watches.
+        adoption: An update for the pending alarms whose delay began at the time of one reading among several, or an
+            empty string if the rule has only one.
+        late: The judge of late readings, if the rule sets `late` and compares one reading.
         source_graphs: The graphs that the rule's query and conditions can read.
 
     Raises:
@@ -54,7 +59,7 @@ class AlarmRule:
         terms = RuleTerms.from_name(name)
         self.path = f"alarms.{name}"
         self.graph = _parse_graph(name, config)
-        self.delay_ns = _parse_delay_ns(f"{self.path}.for", section.for_)
+        self.delay_ns = _parse_duration_setting(f"{self.path}.for", section.for_)
         self.expiry_rule = _AlarmExpiryRule(self.path, section.max_age, terms, self.graph)
         self.query = AlarmQuery(self.path, section, self.graph, config)
         if self.delay_ns and self.query.is_condition_on_time_alone():
@@ -66,15 +71,50 @@ class AlarmRule:
             self.row_check = _load_update(writer.write_row_check(), config)
         self.key_count_query = replace(self.row_check.query, sparql=writer.write_key_count())
         self.source_graphs = self.row_check.analysis.list_graphs()
+        self.adoption = writer.write_adoption() if self.delay_ns and self.query.row_time != self.query.time else ""
+        self._wants_late = bool(section.late)
+        self.late = self._load_late_rule(section.late, terms, config)
+
+    def _load_late_rule(self, text: str, terms: RuleTerms, config: Config) -> LateRule | None:
+        setting = f"{self.path}.late"
+        if not (lateness_ns := _parse_duration_setting(setting, text)):
+            return None
+        if not self.query.time:
+            raise InvalidSetting(setting, "it needs `time`, the variable with the time of a reading")
+        if lateness_ns > self.expiry_rule.max_age_ns:
+            raise InvalidSetting(setting, "it must be at most `max_age`, or a replay would raise deleted alarms again")
+        if (reading := self.query.shape.find_single_reading()) is None:
+            return None
+        max_lateness = timedelta(microseconds=lateness_ns // 1000)
+        return LateRule(
+            self.path, self.query, reading, terms=terms, graph=self.graph, max_lateness=max_lateness, config=config
+        )
+
+    @property
+    def late_advice(self) -> str:
+        """What the operator can do about late readings that the rule has not judged."""
+        if self.late is not None:
+            return "`late` is too short for them, or they have several values that the rule compares"
+        if self.query.shape.has_one_reading:
+            return 'unless they are repetitions, set late = "1d"'
+        return "a rule over several readings cannot do that, so look at their history"
 
     def list_warnings(self) -> list[str]:
         """Return warnings about settings that are valid, but probably not what the operator intended."""
-        if not self.query.is_condition_always_met():
-            return []
-        return [
-            f"{self.path}: every row of `query` meets `when`, so an alarm ends only if it is acknowledged after its "
-            "row has gone; for an all-clear, let the query also list the keys that are normal"
-        ]
+        warnings = []
+        if self.query.is_condition_always_met():
+            warnings.append(
+                f"{self.path}: every row of `query` meets `when`, so an alarm ends only if it is acknowledged after "
+                "its row has gone; for an all-clear, let the query also list the keys that are normal"
+            )
+        if self.query.shape.ignores_a_time:
+            warnings.append(
+                f"{self.path}.time: the rule compares several readings, but {self.query.time} is the time of only one, "
+                "so alarms can be false or missed; name the later time, as with BIND(IF(?t1 > ?t2, ?t1, ?t2) AS ?time)"
+            )
+        if self._wants_late and self.late is None:
+            warnings.append(f"{self.path}.late: has no effect, because the rule does not compare one value of its key")
+        return warnings
 
 
 class _AlarmExpiryRule(ExpiryRule):
@@ -151,12 +191,12 @@ def _parse_graph(name: str, config: Config) -> SourceGraph:
     return graph
 
 
-def _parse_delay_ns(setting: str, text: str) -> int:
+def _parse_duration_setting(setting: str, text: str) -> int:
     delay_ns = parse_duration_ns(text) if text else 0
     if delay_ns is None:
         raise InvalidSetting(
             setting, f'{text!r:.80} is not a duration of a fixed length; write it like "10m" or "PT10M"'
         )
     if delay_ns > _MAX_DELAY_DAYS * 86_400 * NS_PER_SECOND:
-        raise InvalidSetting(setting, f"the delay must be at most {_MAX_DELAY_DAYS} days")
+        raise InvalidSetting(setting, f"it must be at most {_MAX_DELAY_DAYS} days")
     return delay_ns

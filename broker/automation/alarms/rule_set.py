@@ -11,8 +11,10 @@ from triplewire.broker.automation.retry import RetrySchedule, is_due
 from triplewire.broker.automation.runner import TriggerRunner
 from triplewire.broker.automation.trigger import Trigger
 from triplewire.broker.engine.core_thread import call_core_catching_errors
+from triplewire.broker.model import Update
 from triplewire.broker.model.alarm_terms import list_stored_rules
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.telemetry.section_totals import SectionTotals
 
 from .rule import AlarmRule
@@ -92,6 +94,19 @@ class AlarmRuleSet:
                 changes = alarms.plan_removal(now_ns) if running is None else alarms.plan_edit(running.rule)
             if changes.deleted:
                 self._runner.write(partial(store.write_quads, *changes, is_refusable=False, author=f"alarms.{name}"))
+            if running is not None and running.rule.adoption:
+                self._adopt_pending_alarms(name, running.rule)
+
+    def _adopt_pending_alarms(self, name: str, rule: AlarmRule) -> None:
+        store = self._store
+        with store.store_lock:
+            if not StoredAlarms(name, rule.graph, store.match_quads).has_pending_alarm_without_witness():
+                return
+
+        def write(before_write: BeforeWriteCallback) -> None:
+            store.apply_update(Update(rule.adoption, author=rule.path), before_write)
+
+        self._runner.write(write)
 
     def report(self) -> dict[str, Any]:
         """Return the totals, and the state of each rule. Any thread may call this."""

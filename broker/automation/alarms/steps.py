@@ -15,8 +15,12 @@ evaluations, or when a run fails.
 
 If the rule sets `time`, each reading is considered valid until the time of the next one. A backlog of readings then
 raises the same alarms as readings that arrive on time. So if the reading that ends the condition was taken after the
-delay had passed, *settle* still raises the alarm, and *clear* then clears it. A key can have rows from several sensors,
-and the rule cannot tell which of them ended the condition. All of those rows must therefore be from after the delay.
+delay had passed, *settle* still raises the alarm, and *clear* then clears it. A row's time is that of its newest
+reading (`shape.py`).
+
+A key can have rows from several sensors, whose clocks need not agree. Only the row that has ended the condition shows
+how long it has lasted. So a pending alarm names a *witness*: a row that meets the condition. If only other rows still
+meet it, *settle* names one of those. Rows without an ID have no witness, and must all be from after the delay.
 
 The delay also expires by the broker's clock, in case no further reading arrives. That timer starts when the broker
 notices the row. If it started at the row's own time, every short peak in a backlog would raise an alarm at once.
@@ -52,11 +56,17 @@ def format_in_graph(graph: SourceGraph, triples: str) -> str:
     return f"GRAPH {graph} {{ {triples} }}" if isinstance(graph, NamedNode) else f"{triples} ."
 
 
+def _format_all_rows_have(variable: str) -> str:
+    """Return an aggregate for the pattern of `_format_rows_of_pending_alarms`, which has one solution without a row."""
+    return f"COUNT({variable}) > 0 && COUNT({variable}) = COUNT(*) - 1"
+
+
 class _Reading(NamedTuple):
-    """The variables of a value and its unit. An empty string stands for none."""
+    """The variables of a value, its unit and the ID of its row. An empty string stands for none."""
 
     value: str = ""
     unit: str = ""
+    row_id: str = ""
 
 
 class StepWriter:
@@ -72,8 +82,8 @@ class StepWriter:
         self._noticed_at = query.create_variable("noticedAt")
         unit = query.create_variable("unit")
         self._unit_pattern = query.format_unit(unit)
-        self._reading = _Reading(query.value, unit if self._unit_pattern else "")
-        self._first_reading = _Reading(query.create_variable("firstValue"), query.create_variable("firstUnit"))
+        self._reading = _Reading(query.value, unit if self._unit_pattern else "", query.row_id)
+        self._first_reading = _Reading(*map(query.create_variable, ["firstValue", "firstUnit", "witness"]))
 
     def write_steps(self) -> dict[str, str]:
         """Return the update of each step, by the step's name."""
@@ -98,6 +108,30 @@ class StepWriter:
         query = self._query
         column = f"(COUNT(DISTINCT {query.key}) AS {query.create_variable('count')})"
         return f"{query.base_declaration} SELECT {column} {self._format_rows()}"
+
+    def write_adoption(self) -> str:
+        """Return an update that lets each pending alarm without a witness begin at its row's newest reading.
+
+        Its delay began at the time of just one reading, as up to version 0.8. The broker has noticed the row at or
+        after the true beginning, and the row's readings may have been replaced since, so the earlier of both counts.
+        """
+        query = self._query
+        terms = self._terms
+        newest, witness, bound, start = map(query.create_variable, ["newest", "witness", "bound", "start"])
+        return self._format_update(
+            delete=self._format_state({terms.pending_since: self._since}),
+            insert=self._format_state({terms.pending_since: start, terms.pending_row: witness}),
+            where=f"""
+                {self._format_pending_template(_Reading())}
+                FILTER NOT EXISTS {{ {self._format_state({terms.pending_row: "[]"})} }}
+                {{
+                    SELECT {query.key} (MIN({query.row_time}) AS {newest}) (MAX({query.row_id}) AS {witness})
+                    {{ {self._format_rows()} FILTER{query.format_when()} FILTER(BOUND({query.row_id})) }}
+                    GROUP BY {query.key}
+                }}
+                BIND(IF({newest} < {self._noticed_at}, {newest}, {self._noticed_at}) AS {bound})
+                BIND(IF(COALESCE({bound} > {self._since}, false), {bound}, {self._since}) AS {start})""",
+        )
 
     # --- steps --------------------------------------------------------------------------------------------------
 
@@ -125,9 +159,9 @@ class StepWriter:
 
     def _write_settle(self) -> str:
         query = self._query
-        pending = self._format_state({self._terms.pending_for: query.key, self._terms.pending_since: self._since})
+        if query.row_id:
+            return self._write_settle_with_witness()
         is_met, has_lasted, is_raised, raised = map(query.create_variable, ["isMet", "hasLasted", "isRaised", "raised"])
-        # The first branch of the UNION ensures that GROUP BY has a group even for a key without rows.
         # If `raised` stays unbound, no alarm is inserted, because INSERT skips triples with an unbound variable.
         return self._format_update(
             delete=self._format_pending_template(self._first_reading),
@@ -135,17 +169,46 @@ class StepWriter:
             where=f"""
                 {self._format_pending_alarms()}
                 {{
-                    SELECT {self._alarm} (COUNT({has_lasted}) > 0 && COUNT({has_lasted}) = COUNT(*) - 1 AS {is_raised})
-                    {{
-                        {{ {pending} }} UNION {{
-                            {pending} {self._format_rows()}
-                            BIND(IF({query.format_when()}, true, {NO_VALUE}) AS {is_met})
-                            BIND(IF({self._format_has_lasted()}, true, {NO_VALUE}) AS {has_lasted})
-                        }}
-                    }}
+                    SELECT {self._alarm} ({_format_all_rows_have(has_lasted)} AS {is_raised})
+                    {{ {self._format_rows_of_pending_alarms(is_met, has_lasted)} }}
                     GROUP BY {self._alarm} HAVING(COUNT({is_met}) = 0)
                 }}
                 BIND(IF({is_raised}, {self._alarm}, {NO_VALUE}) AS {raised})""",
+        )
+
+    def _write_settle_with_witness(self) -> str:
+        query = self._query
+        alarm = self._alarm
+        is_met, has_lasted, is_raised, raised = map(query.create_variable, ["isMet", "hasLasted", "isRaised", "raised"])
+        is_over, settled, continued, successor = map(query.create_variable, ["isOver", "settled", "continued", "next"])
+        is_witness, holds, ends_late, met_id = map(query.create_variable, ["isWitness", "holds", "endsLate", "metId"])
+        pending_row = self._terms.pending_row
+        witness = self._first_reading.row_id
+        binds = f"""
+            {self._format_optional_state({pending_row: witness})}
+            BIND(COALESCE({witness} = {query.row_id}, false) AS {is_witness})
+            BIND(IF({is_witness}, {is_met}, {NO_VALUE}) AS {holds})
+            BIND(IF({is_witness}, {has_lasted}, {NO_VALUE}) AS {ends_late})
+            BIND(IF(BOUND({is_met}), {query.row_id}, "") AS {met_id})"""
+        return self._format_update(
+            delete=f"""
+                {self._format_pending_template(self._first_reading, settled)}
+                {self._format_state({pending_row: witness})}""",
+            insert=f"""
+                {self._format_alarm_template(self._first_reading, raised)}
+                {self._format_state({pending_row: successor}, continued)}""",
+            where=f"""
+                {self._format_pending_alarms()}
+                {{
+                    SELECT {alarm} (COUNT({is_met}) = 0 AS {is_over}) (MAX(COALESCE({met_id}, "")) AS {successor})
+                        (COUNT({ends_late}) > 0 || {_format_all_rows_have(has_lasted)} AS {is_raised})
+                    {{ {self._format_rows_of_pending_alarms(is_met, has_lasted, binds)} }}
+                    GROUP BY {alarm} HAVING(COUNT({holds}) = 0)
+                }}
+                FILTER({is_over} || {successor} != "")
+                BIND(IF({is_over}, {alarm}, {NO_VALUE}) AS {settled})
+                BIND(IF({is_over}, {NO_VALUE}, {alarm}) AS {continued})
+                BIND(IF({is_over} && {is_raised}, {alarm}, {NO_VALUE}) AS {raised})""",
         )
 
     def _write_clear(self) -> str:
@@ -200,7 +263,7 @@ class StepWriter:
             patterns.append(f"FILTER NOT EXISTS {{ {other_alarm} }}")
         since = "NOW()"
         if query.time:
-            since = f"IF(COALESCE({self._format_has_time()}, false), {query.time}, NOW())"
+            since = f"IF(COALESCE({self._format_has_time()}, false), {query.row_time}, NOW())"
         patterns.append(f"BIND({since} AS {self._since})")
         patterns.append(f'BIND(IRI(CONCAT("{self._terms.alarm_prefix}", STRUUID())) AS {self._alarm})')
         return " ".join(patterns)
@@ -208,42 +271,51 @@ class StepWriter:
     def _format_row_summary(self, has_rows: str, is_normal: str, last_time: str) -> str:
         """Return a pattern that says whether each open alarm has rows, whether all are normal, and their last time."""
         query = self._query
-        condition = f"!{query.format_when()}"
-        if until := query.format_until():
-            # A row that meets both conditions would raise the next alarm at once.
-            condition = f"{until} && COALESCE({condition}, true)"
         is_abnormal = query.create_variable("isAbnormal")
         columns = f"(COUNT(*) > 1 AS {has_rows}) (COUNT({is_abnormal}) = 0 AS {is_normal})"
         if query.time:
             # Without the times of abnormal rows, a further high reading does not change the summary.
             is_usable = f"!BOUND({is_abnormal}) && COALESCE({self._format_has_time()}, false)"
-            columns += f" (MAX(IF({is_usable}, {query.time}, {_EARLIEST_TIME})) AS {last_time})"
+            columns += f" (MAX(IF({is_usable}, {query.row_time}, {_EARLIEST_TIME})) AS {last_time})"
         is_open = self._format_is_open()
         return f"""{{
             SELECT {self._alarm} {columns} {{
                 {{ {is_open} }} UNION {{
                     {is_open} {self._format_rows()}
-                    BIND(IF(COALESCE({condition}, false), {NO_VALUE}, true) AS {is_abnormal})
+                    BIND(IF({query.format_is_normal()}, {NO_VALUE}, true) AS {is_abnormal})
                 }}
             }}
             GROUP BY {self._alarm}
         }}"""
 
+    def _format_rows_of_pending_alarms(self, is_met: str, has_lasted: str, further_patterns: str = "") -> str:
+        """Return a pattern for each pending alarm's rows, and for one more solution, so that each alarm has a group."""
+        query = self._query
+        pending = self._format_state({self._terms.pending_for: query.key, self._terms.pending_since: self._since})
+        return f"""
+            {{ {pending} }} UNION {{
+                {pending} {self._format_rows()}
+                BIND(IF({query.format_when()}, true, {NO_VALUE}) AS {is_met})
+                BIND(IF({self._format_has_lasted()}, true, {NO_VALUE}) AS {has_lasted})
+                {further_patterns}
+            }}"""
+
     def _format_pending_alarms(self) -> str:
-        value, unit = self._first_reading
-        first_reading = self._format_optional_state({self._terms.pending_value: value, self._terms.pending_unit: unit})
-        return f"{self._format_pending_template(_Reading())} {first_reading}"
+        terms = self._terms
+        value, unit, witness = self._first_reading
+        state = {terms.pending_value: value, terms.pending_unit: unit, terms.pending_row: witness}
+        return f"{self._format_pending_template(_Reading())} {self._format_optional_state(state)}"
 
     def _format_optional_state(self, variables_by_property: dict[NamedNode, str]) -> str:
         patterns = [self._format_state({property_: name}) for property_, name in variables_by_property.items()]
         return " ".join(f"OPTIONAL {{ {pattern} }}" for pattern in patterns)
 
     def _format_has_time(self) -> str:
-        return f"sameTerm(DATATYPE({self._query.time}), <{XSD}dateTime>)"
+        return f"sameTerm(DATATYPE({self._query.row_time}), <{XSD}dateTime>)"
 
     def _format_has_lasted(self) -> str:
         """Return an expression that is true if the time of a row is after the delay of a pending alarm."""
-        time = self._query.time
+        time = self._query.row_time
         return f"{self._since} + {self._format_delay()} <= {time}" if time else "false"
 
     def _format_delay(self) -> str:
@@ -266,7 +338,7 @@ class StepWriter:
     def _format_stored_in(self) -> str:
         return format_in_graph(self._graph, f"{self._terms.rule} {alarm_terms.STORED_IN} {get_graph_iri(self._graph)}")
 
-    def _format_pending_template(self, reading: _Reading) -> str:
+    def _format_pending_template(self, reading: _Reading, alarm: str = "") -> str:
         terms = self._terms
         return self._format_state(
             {
@@ -275,7 +347,9 @@ class StepWriter:
                 terms.noticed_at: self._noticed_at,
                 terms.pending_value: reading.value,
                 terms.pending_unit: reading.unit,
-            }
+                terms.pending_row: reading.row_id,
+            },
+            alarm,
         )
 
     def _format_alarm_template(self, reading: _Reading, alarm: str = "") -> str:

@@ -52,10 +52,15 @@ class StoredAlarms:
         """Return the number of keys that meet the condition, but whose delay has not passed."""
         return len(self._list_alarms(self._terms.pending_for))
 
+    def has_pending_alarm_without_witness(self) -> bool:
+        """Check whether some pending alarm does not name the row that keeps it pending."""
+        alarms = self._list_alarms(self._terms.pending_for)
+        return not all(self._match(alarm, self._terms.pending_row, None) for alarm in alarms)
+
     def plan_removal(self, now_ns: int) -> QuadChanges:
         """Return the changes that clear the open alarms and delete the pending ones. Cleared alarms stay."""
         now = Literal(format_date_time(now_ns), datatype=NamedNode(f"{XSD}dateTime"))
-        changes = QuadChanges(self._list_pending_quads(), [])
+        changes = QuadChanges(self._list_pending_quads() + self._list_mark_quads(), [])
         for alarm in self._list_alarms(self._terms.open_for):
             for property_ in (self._terms.open_for, MISSING_SINCE, SEEN_BEFORE_MISSING, SEEN_WHILE_MISSING):
                 changes.deleted.extend(self._match(alarm, property_, None))
@@ -64,11 +69,15 @@ class StoredAlarms:
         return changes
 
     def plan_edit(self, rule: AlarmRule) -> QuadChanges:
-        """Return the changes that move the alarms to the rule's graph, and delete pending ones if it has no delay."""
+        """Return the changes that move the alarms to the rule's graph, and delete the state that it has no use for."""
         changes = QuadChanges([] if rule.delay_ns else self._list_pending_quads(), [])
+        if rule.late is None:
+            changes.deleted.extend(self._list_mark_quads())
         if rule.graph == self._graph:
             return changes
         moved_quads = self._list_pending_quads() if rule.delay_ns else []
+        if rule.late is not None:
+            moved_quads += self._list_mark_quads()
         for alarm in self._list_alarms(RULE, self._terms.rule):
             moved_quads += self._match(alarm, None, None)
             moved_quads += self._match(None, OPEN_ALARM, alarm)
@@ -83,6 +92,9 @@ class StoredAlarms:
     def _list_pending_quads(self) -> list[Quad]:
         alarms = self._list_alarms(self._terms.pending_for)
         return [quad for alarm in alarms for quad in self._match(alarm, None, None)]
+
+    def _list_mark_quads(self) -> list[Quad]:
+        return [quad for mark in self._list_alarms(self._terms.late_for) for quad in self._match(mark, None, None)]
 
     def _list_alarms(self, property_: NamedNode, object_: NamedNode | None = None) -> list[NamedNode]:
         # A client that may only append could give any subject this property, to have that subject deleted.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Container
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from triplewire.broker.automation.trigger_update import TriggerUpdate
 
     from .alarm_counts import AlarmCounts
+    from .late_alarms import LateAlarmJobs
 
 _AGES_KEY = "retention"
 _METRICS = (
@@ -82,6 +83,8 @@ class AutomationPart(Part[AutomationSections]):
         super().__init__(context)
         self._automation: Automation | None = None
         self._alarm_counts: AlarmCounts | None = None
+        self._late_jobs: LateAlarmJobs | None = None
+        self._is_running = False
         self._rules_in_force: dict[str, ExpiryRule] = {}
         self._ages: ConfirmedAges = AgesInFile(context.config.store.data)
 
@@ -143,7 +146,9 @@ class AutomationPart(Part[AutomationSections]):
             held_alarm_names=tuple(removals) if transition.must_hold else (),
         )
         change = _AutomationChange(
-            partial(self._commit, planned, transition), partial(self._finish, ages, transition.reason)
+            partial(self._commit, planned, transition),
+            partial(self._adopt, planned.alarm_rules, transition.changes.unchanged),
+            partial(self._finish, ages, transition.reason),
         )
         change.confirmations += removals.values()
         change.confirmations += [_describe_deletion(section, transition.config) for section in unconfirmed]
@@ -192,6 +197,18 @@ class AutomationPart(Part[AutomationSections]):
             held_alarm_names=sections.held_alarm_names,
         )
 
+    def _adopt(self, rules: dict[str, AlarmRule], unchanged_sections: Container[str]) -> None:
+        if self._automation is None or self.context.config.follow.url:
+            return
+        if self._late_jobs is None and any(rule.late for rule in rules.values()):
+            from .late_alarms import LateAlarmJobs
+
+            self._late_jobs = LateAlarmJobs(self.context, self._automation)
+        if self._late_jobs is not None:
+            self._late_jobs.replace_rules(rules, unchanged_sections)
+            if self._is_running:
+                self._late_jobs.start()
+
     def _create_automation(self) -> Automation:
         from triplewire.broker.automation.automation import Automation
 
@@ -218,17 +235,24 @@ class AutomationPart(Part[AutomationSections]):
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """On Kafka, run the triggers and retention for one term."""
-        if self.context.replication.cluster is None:
+        """Judge late readings. On Kafka, also run the triggers and retention for one term."""
+        async with contextlib.AsyncExitStack() as stack:
+            if self.context.replication.cluster is not None:
+                assert self._automation is not None
+                self._automation.start_term()
+                stack.callback(self._automation.end_term)
+                await self.context.engine.scheduler.submit(ClockTick())
+            stack.push_async_callback(self.end_updates)
+            self._is_running = True
+            if self._late_jobs is not None:
+                self._late_jobs.start()
             yield
-            return
-        assert self._automation is not None
-        self._automation.start_term()
-        try:
-            await self.context.engine.scheduler.submit(ClockTick())
-            yield
-        finally:
-            self._automation.end_term()
+
+    async def end_updates(self) -> None:
+        """Stop judging late readings. Their marks stay for the next start."""
+        self._is_running = False
+        if self._late_jobs is not None:
+            await self._late_jobs.stop()
 
     def is_current(self) -> bool:
         """Check whether the triggers have run for all updates so far."""
@@ -236,12 +260,19 @@ class AutomationPart(Part[AutomationSections]):
 
     def status(self) -> Status:
         """Return the counters and problems of the triggers, the alarms, the policies and the SPARQL constraints."""
-        return Status() if self._automation is None else self._automation.status()
+        if self._automation is None:
+            return Status()
+        return self._automation.status({} if self._late_jobs is None else self._late_jobs.list_problems())
 
     async def count_alarms(self, rights: Rights) -> dict[str, dict[str, Any]]:
         """Return each rule's watched, pending and open keys, as far as a client with these rights may read them."""
         counts = self._alarm_counts
-        return {} if counts is None else await counts.report(rights)
+        report = {} if counts is None else await counts.report(rights)
+        if self._automation is not None and (late_readings := self._automation.late_readings) is not None:
+            for name, fields in report.items():
+                if warning := late_readings.describe_warning(name):
+                    report[name] = fields | {"warning": "; ".join(filter(None, [fields.get("warning"), warning]))}
+        return report
 
     def create_admin_routes(self) -> list[APIRouter]:
         """Create /triggers."""
@@ -268,8 +299,14 @@ def _describe_deletion(section: str, config: Config) -> str:
 class _AutomationChange(Change):
     """A change that needs no preparation. `finish` runs after the commit, and returns warnings."""
 
-    def __init__(self, commit: Callable[[Transaction], None], finish: Callable[[], Awaitable[list[str]]]) -> None:
+    def __init__(
+        self,
+        commit: Callable[[Transaction], None],
+        adopt: Callable[[], None],
+        finish: Callable[[], Awaitable[list[str]]],
+    ) -> None:
         super().__init__()
+        self._adopt = adopt
         self._commit = commit
         self._finish = finish
 
@@ -280,3 +317,6 @@ class _AutomationChange(Change):
 
     def commit(self, transaction: Transaction) -> None:
         self._commit(transaction)
+
+    def adopt(self) -> None:
+        self._adopt()

@@ -80,15 +80,17 @@ async def apply_elements(
 
 def build_plain_request(messages: Sequence[ConvertedMessage]) -> Elements | None:
     """Return the request for the pending elements of some messages, or None if they need `apply_elements`."""
-    pending: list[Element] = []
-    sizes = []
     for message in messages:
-        message_pending = message.pending
-        if message.before is not None or (len(message_pending) < len(message.elements) and message.unstored):
+        if message.before is not None or (len(message.pending) < len(message.elements) and message.unstored):
             return None
-        pending += message_pending
-        sizes.append(len(message_pending))
-    return _build_request(pending, None, sizes, must_match=not messages[0].filters)
+    return build_request(messages)
+
+
+def build_request(messages: Sequence[ConvertedMessage]) -> Elements:
+    """Return the request for the pending elements of some messages, without any `before`."""
+    pending = [message.pending for message in messages]
+    elements = [element for message_pending in pending for element in message_pending]
+    return _build_request(elements, None, list(map(len, pending)), must_match=not messages[0].filters)
 
 
 def record_plain_result(messages: Sequence[ConvertedMessage], result: UpdateResult) -> None:

@@ -80,7 +80,7 @@ class InputConnector:
             "behind": is_behind and not (refusal_problem or loss),
             "silence_s": silence_s,
             "client_id": self.state_file.mqtt_or_kafka_client_name,
-            "warning": self.ledger.hide_in_text(self.settings.current.converter.warning),
+            "warning": self.ledger.describe_warning(),
             "trouble": "; ".join(filter(None, (problem, refusal_problem, loss))),
         }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
@@ -14,14 +15,17 @@ from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 from triplewire.gates.connectors.state.set_aside import Part, Refusal, digest_body
 
-from .future_readings import FutureReadingMonitor, describe_future_reading
+from .future_readings import FutureReadingMonitor
 from .late_readings import LateReadingMonitor
+from .lost_values import describe_lost_values
 from .refusals import RefusalMonitor
 from .settings import SettingsSwitch
 from .silence import SilenceMonitor
 
 if TYPE_CHECKING:
     from .secret_mask import SecretMask
+
+log = logging.getLogger("triplewire.gates.connectors")
 
 _MASKED_EXCERPT_BYTES = 10_000  # far more than the log quotes, so that no secret is cut in two
 
@@ -71,13 +75,18 @@ class InputLedger:
         self._counters = _Counters()
         self._is_snapshot_incomplete = False
         self._element_counts = dict.fromkeys(ElementOutcome, 0)
-        self._future_readings = FutureReadingMonitor(input_name)
+        self._future_readings = FutureReadingMonitor(input_name, self.hide_in_text)
         self._late_readings = LateReadingMonitor(input_name, self.hide_in_text)
-        settings.add_listener(lambda _: self._future_readings.forget())
-        settings.add_listener(lambda _: self._late_readings.forget())
+        self._lost_values_warning = ""
+        settings.add_listener(lambda _: self._forget_times())
         self._refusals = RefusalMonitor(
             input_name, is_persistent=state_file.is_persistent, reports_last_refusal=reports_last_refusal
         )
+
+    def _forget_times(self) -> None:
+        self._future_readings.forget()
+        self._late_readings.forget()
+        self._lost_values_warning = ""
 
     def report(self) -> dict[str, Any]:
         """Return the counters and the size of the set-aside messages, by their keys in `/health`."""
@@ -102,6 +111,12 @@ class InputLedger:
         problems = problem, self._future_readings.describe_problem(), self._late_readings.describe_problem()
         return "; ".join(filter(None, problems))
 
+    def describe_warning(self) -> str:
+        """Return what is doubtful about the messages so far, or an empty string."""
+        converter_warning = self._settings.current.converter.warning
+        warnings = converter_warning, self._future_readings.describe_warning(), self._lost_values_warning
+        return self.hide_in_text("; ".join(filter(None, warnings)))
+
     # --- counting -----------------------------------------------------------------------------------------------
 
     def count_applied(self, converted: ConvertedMessage) -> None:
@@ -111,6 +126,8 @@ class InputLedger:
         self._refusals.is_timing_out = False
         if converted.result is not None:
             self._follow_late_readings(converted.result)
+        self._future_readings.record(converted)
+        self._check_for_lost_values(converted)
         outcomes = [element.outcome for element in converted.elements if element.outcome is not None]
         self._track_silence(converted, outcomes)
         if outcomes and outcomes.count(ElementOutcome.CHANGED) == len(outcomes):
@@ -121,12 +138,17 @@ class InputLedger:
         counters.skipped += outcomes.count(ElementOutcome.SKIPPED)
         if dropped := converted.dropped:
             self._log_refusal(describe_dropped(message, dropped))
-        if ElementOutcome.FUTURE in outcomes:
-            self._future_readings.record(self.hide_in_text(describe_future_reading(converted)))
         has_effect = ElementOutcome.CHANGED in outcomes or converted.is_snapshot_changed
         if not has_effect and {*outcomes} != {ElementOutcome.SKIPPED}:
             counters.unchanged += 1
             counters.last_unchanged = message.topic[:200]
+
+    def _check_for_lost_values(self, converted: ConvertedMessage) -> None:
+        if not self._lost_values_warning and (
+            warning := describe_lost_values(converted, self._settings.current.config)
+        ):
+            self._lost_values_warning = warning
+            log.warning("the input %s: %s", self._input_name, self.hide_in_text(warning))
 
     def _track_silence(self, converted: ConvertedMessage, outcomes: Sequence[ElementOutcome]) -> None:
         if converted.message.is_mqtt_retained:  # it may be of any age

@@ -9,6 +9,9 @@ at the first update that is not written. That message is then submitted alone. W
 messages form one update under the key of the last one. The store cuts a batch that would hide a reading
 (`broker/readings/steps.py`), and its parts then form a series.
 
+Each Kafka partition has its own keys, so its messages share no update with those of another. For a batch from several
+partitions, the input asks the store within which parts the order does not matter, and divides those by partition.
+
 A message that cannot become an update, or whose update is given up (`submission.py`), is set aside before a later one
 is applied. `application.py` does the same for single elements.
 """
@@ -18,14 +21,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import groupby, islice
 
-from triplewire.broker.errors import UpdateTimedOut
-from triplewire.broker.model import Elements
+from triplewire.broker.errors import BrokerError, UpdateTimedOut
+from triplewire.broker.model import BatchCuts, Elements
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
-from .application import BatchMustBeCut, apply_elements, build_plain_request, record_plain_result
+from .application import BatchMustBeCut, apply_elements, build_plain_request, build_request, record_plain_result
 from .attempts import Attempts
 from .delivery import Delivery, DeliveryState
 from .ledger import InputLedger, describe_dropped
@@ -52,8 +55,20 @@ class OrderedApplier:
         with suppress(SettingsReplaced):
             if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(deliveries)):
                 return
-            if batch := _take_batch(deliveries, settings.config.batch):
+            batch = _take_batch(deliveries, settings.config.batch)
+            if len(set(map(_get_partition, batch))) > 1:
+                await self._apply_parts(_divide_by_partition(batch, await self._request_cuts(batch)))
+            elif batch:
                 await self._apply_batch(batch)
+
+    async def _request_cuts(self, batch: Sequence[Delivery]) -> BatchCuts:
+        request = build_request([_get_converted(delivery) for delivery in batch])
+        with suppress(BrokerError):  # the update with the message at fault fails again
+            result = await self._submitter.submit(batch, request._replace(is_trial=True))
+            if result is not None and isinstance(result.deferral, BatchCuts):
+                return result.deferral
+        # A remote store cannot tell. But a producer that sets keys sends all readings of a sensor to one partition.
+        return BatchCuts([len(batch)], may_reorder=all(each.message.kafka_record_key for each in batch))
 
     async def _apply_series(self, batches: Iterable[Sequence[Delivery]]) -> bool:
         """Apply the first of some pending batches as a series, if they can form one. Return whether any was applied."""
@@ -67,10 +82,8 @@ class OrderedApplier:
             self._finish_batch(batch, is_new=not result.was_already_applied)
         return bool(results)
 
-    async def _apply_parts(self, batch: Sequence[Delivery], sizes: Sequence[int]) -> None:
-        """Apply the parts into which the store has cut a batch."""
-        deliveries = iter(batch)
-        parts = [list(islice(deliveries, size)) for size in sizes]
+    async def _apply_parts(self, parts: Sequence[Sequence[Delivery]]) -> None:
+        """Apply the parts into which a batch was cut."""
         while parts := [pending for part in parts if (pending := list(_select_pending(part)))]:
             if not await self._apply_series(parts):
                 await self._apply_batch(parts[0][:1] if parts[0][0].may_be_applied else parts[0])
@@ -137,7 +150,7 @@ class OrderedApplier:
         except SettingsReplaced:
             raise
         except BatchMustBeCut as cut:
-            await self._apply_parts(batch, cut.sizes)
+            await self._apply_parts(_cut(batch, cut.sizes))
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
                 await self._refuse([(batch[0], error)])
@@ -207,6 +220,22 @@ def _get_converted(delivery: Delivery) -> ConvertedMessage:
     return delivery.converted
 
 
+def _get_partition(delivery: Delivery) -> int:
+    return delivery.message.partition
+
+
+def _cut(batch: Sequence[Delivery], sizes: Iterable[int]) -> list[list[Delivery]]:
+    deliveries = iter(batch)
+    return [list(islice(deliveries, size)) for size in sizes]
+
+
+def _divide_by_partition(batch: Sequence[Delivery], cuts: BatchCuts) -> list[list[Delivery]]:
+    parts = _cut(batch, cuts.sizes)
+    if cuts.may_reorder:
+        parts = [sorted(part, key=_get_partition) for part in parts]
+    return [list(run) for part in parts for _, run in groupby(part, _get_partition)]
+
+
 def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
     return (delivery for delivery in deliveries if delivery.state is DeliveryState.PENDING)
 
@@ -224,7 +253,7 @@ def _build_plain_requests(batches: Iterable[Sequence[Delivery]]) -> Iterator[tup
 
 
 def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delivery]:
-    """Return the first pending deliveries that are from one partition and have up to `max_updates` together.
+    """Return the first pending deliveries that have up to `max_updates` together.
 
     A message that may have been applied stays alone, since its neighbors may not have been.
     """
@@ -236,12 +265,7 @@ def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delive
         if delivery.state is not DeliveryState.PENDING:
             continue
         update_count += len(_get_converted(delivery).elements) or 1
-        if batch and (
-            update_count > max_updates
-            or delivery.message.partition != batch[0].message.partition
-            or delivery.may_be_applied
-            or batch[0].may_be_applied
-        ):
+        if batch and (update_count > max_updates or delivery.may_be_applied or batch[0].may_be_applied):
             break
         batch.append(delivery)
     return batch

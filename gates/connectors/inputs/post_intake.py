@@ -34,7 +34,7 @@ from triplewire.broker.errors import (
     StoreError,
     UpdateTimedOut,
 )
-from triplewire.broker.model import ElementOutcome
+from triplewire.broker.model import ElementOutcome, Elements, UpdateResult
 from triplewire.broker.model.key_owners import split_key_owner
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage
 from triplewire.gates.connectors.message import InputMessage
@@ -146,7 +146,7 @@ class PostIntake:
         can_store = _has_all_rights(post)
         set_aside = partial(self._set_aside_elements, keys) if can_store and keys.delivery_key else None
         is_new = not (set_aside and converted.unstored and await self._writes.was_applied(keys.retry_key))
-        submit = partial(self._writes.submit, keys.retry_key, rights=post.rights)
+        submit = partial(self._submit, post, keys.retry_key)
         is_new = is_new and await apply_elements([converted], submit, set_aside)
         if can_store and set_aside is None and converted.unstored:
             await self._set_aside_elements(keys, converted)
@@ -161,6 +161,11 @@ class PostIntake:
                 await self._ledger.mark_urgent()
         # An outcome reveals whether a graph has the element's data.
         return _build_outcome(converted, has_details=post.rights.readable_graphs is None)
+
+    async def _submit(self, post: Post, key: str, elements: Elements) -> UpdateResult | None:
+        if len(elements.times) > 1 and not _has_own_key(post):
+            elements = elements._replace(content_digest=compute_request_fingerprint((post.input_name, post.body)))
+        return await self._writes.submit(key, elements, post.rights)
 
     async def _set_aside_elements(self, keys: _PostKeys, converted: ConvertedMessage) -> None:
         if converted.is_all_unstored:

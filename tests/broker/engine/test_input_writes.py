@@ -6,6 +6,7 @@ import asyncio
 import json
 import random
 from contextlib import asynccontextmanager, contextmanager
+from datetime import UTC, datetime, timedelta
 from unittest import mock
 
 import pytest
@@ -390,3 +391,74 @@ def test_input_waits_for_the_background_only_within_a_budget(monkeypatch):
         broker.update("INSERT DATA { :b :value 9 ; :time 0 }")
         assert not broker.store.input_order.rules.is_behind()
         broker.finish_background_tasks()
+
+
+async def test_post_without_a_key_continues_after_a_restart_and_then_applies_again(tmp_path):
+    input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": "$time"}}
+    sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
+    upload = build_series(1, 9, 2, 10, 3, 11, 4)
+    for failing_value in "10", "4":
+        async with running_site(input_, **sections) as site:
+            with site.failing_writes(inserts(failing_value)), pytest.raises(StoreError):
+                await site.post(upload)
+    for count in 1, 2:
+        async with running_site(input_, **sections) as site:
+            await site.post(upload)
+            assert site.observation_count == count * len(upload)
+    async with running_site(input_, **sections) as site:
+        await asyncio.gather(site.post(upload), site.post(upload))
+        assert site.observation_count == 4 * len(upload)
+
+
+@pytest.mark.parametrize("form", packed.FORMS)
+async def test_repeated_upload_with_two_values_at_its_newest_time_raises_one_alarm(form):
+    upload = [
+        build_reading("a", 0, 4),
+        build_reading("a", 5, 9),
+        build_reading("a", 5, 4),
+        *build_series(1, sensor="b"),
+    ]
+    async with running_site(packed.FORMS[form], alarms={"high": HIGH}) as site:
+        for number in range(3):
+            await site.post([*upload, *build_series(2, 3, sensor="c", start=10 * number)])
+        assert len(await site.list_alarms()) == 1
+
+
+ONE_WINDOW = HIGH | {"query": "SELECT * { ?sensor :reading [ :property :open ; :value ?value ; :time ?time ] }"}
+
+
+@pytest.mark.parametrize(("rules", "writes"), [(packed.PAIR_RULES, [[1], [0]]), ({"high": ONE_WINDOW}, [[0, 1]])])
+async def test_write_spans_a_second_only_if_a_rule_relates_several_readings(rules, writes):
+    def build_states(minute, is_open, is_heating):
+        return [
+            build_reading("p-w1", minute, None) | {"open": is_open},
+            build_reading("p-v", minute + 20, None) | {"heat": is_heating},
+        ]
+
+    async with running_site(packed.STATES_FORM | {"history": ""}, alarms=rules) as site:
+        await site.post(build_states(0, 0, 1))
+        changes = await site.record_changes()
+        await site.post(build_states(100, 1, 0))
+        assert changes() == writes
+
+
+async def test_clock_that_is_ahead_is_reported_from_its_first_reading():
+    def build_ahead(sensor, hours):
+        return [{"id": sensor, "time": (datetime.now(UTC) + timedelta(hours=hours)).isoformat(), "value": 1}]
+
+    async with running_site(SHORT_FORM) as site:
+        assert (await site.post(build_ahead("dead", 25))).elements["future"] == 1
+        health = site.connectors.status().report["inputs"]["of"]["a"]
+        assert ("sensor/dead" in health["warning"], health["trouble"]) == (True, "")
+        for _ in range(2):
+            assert (await site.post(build_ahead("zoneless", 2))).elements["changed"] == 1
+        trouble = site.connectors.status().report["inputs"]["of"]["a"]["trouble"]
+        assert "sensor/zoneless" in trouble and "`zone`" in trouble
+
+
+async def test_upload_without_time_warns_only_if_it_loses_values():
+    async with running_site(SHORT_FORM | {"time": ""}) as site:
+        await site.post([*build_series(1, 1), *build_series(2, sensor="b")])
+        assert site.connectors.status().report["inputs"]["of"]["a"]["warning"] == ""
+        await site.post(build_series(1, 2))
+        assert "`time`" in site.connectors.status().report["inputs"]["of"]["a"]["warning"]

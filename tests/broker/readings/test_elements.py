@@ -81,7 +81,7 @@ def test_every_reading_is_in_a_delta_and_the_dataset_has_the_newest(template, pl
             store = apply_to_copy(store, plan.delta)
             sent |= {reading for reading in readings if reading[0] != "x"}
             assert seen == sent
-            newest = dict(sorted(sent, key=lambda reading: (reading[1] != FUTURE_DAY, reading[1])))
+            newest = dict(sorted(reading for reading in sent if reading[1] != FUTURE_DAY))
             assert list_readings(store) == set(newest.items())
 
 

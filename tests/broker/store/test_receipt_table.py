@@ -145,5 +145,5 @@ def test_steps_of_an_interrupted_message_outlast_any_number_of_finished_ones():
     table.remove(IdempotencyReceipt("", "post"))  # as Kafka rolls the last step back
     for number in range(MAX_NUMBERED_KEY_PREFIXES + 1):
         apply_in_two_steps(f"input:{number}")
-    assert table.find_last_step("", "post", "") == interrupted
+    assert table.find_last_step(derive_step_name("", "post", "")) == interrupted
     assert [receipt for receipt in table.list_receipts() if receipt.sender_client_id] == [interrupted]

@@ -1,0 +1,249 @@
+"""The setting `late` of an alarm rule: its marks in the dataset, and the SPARQL with which late readings are judged.
+
+Theory of operation. The dataset never gets a late reading, but a history does, and there it lies among the readings
+that came on time. So the write that has late readings only adds a *mark*: the key, and the period of those readings.
+A job (`broker/server/parts/late_alarms.py`) then evaluates the rule's conditions on the history's points around each
+mark, stores an alarm for each stretch that has none (`stretches.py`), and deletes the mark.
+
+All state is in the dataset and the history. So the order of the late readings does not matter, a kill loses nothing,
+and a replay finds its stretches covered.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple
+
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.config import Config, HistoryConfig
+from triplewire.broker.errors import InvalidSetting, RequestError
+from triplewire.broker.model import QuadMatcher, alarm_terms
+from triplewire.broker.model.alarm_terms import RuleTerms, get_graph_iri
+from triplewire.broker.model.derived_graphs import SourceGraph
+from triplewire.broker.readings.lateness import Slot, read_time
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.values.namespaces import HISTORY, XSD
+
+from .query import AlarmQuery
+from .shape import Pattern, QueryPatterns, SingleReading
+from .steps import format_in_graph
+from .stretches import Stretch
+
+_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
+_EARLIER_POINT_COUNT = 10  # these show the state before a period, and how often the sensor reports
+
+
+class Period(NamedTuple):
+    """Two times, both of which are included."""
+
+    start: datetime
+    end: datetime
+
+
+class Mark(NamedTuple):
+    """The note that late readings of a key have yet to be judged."""
+
+    node: NamedNode
+    period: Period
+
+
+class LateRule:
+    """The part of the rule at `path` that judges readings which are up to `max_lateness` older than the stored one.
+
+    Attributes:
+        source: The name of the history, and the term for each of its key columns. An empty string stands for the key.
+
+    Raises:
+        InvalidSetting: No history records the rule's reading.
+    """
+
+    def __init__(
+        self,
+        path: str,
+        query: AlarmQuery,
+        reading: SingleReading,
+        *,
+        terms: RuleTerms,
+        graph: SourceGraph,
+        max_lateness: timedelta,
+        config: Config,
+    ) -> None:
+        self.max_lateness = max_lateness
+        self._query = query
+        self._reading = reading
+        self._terms = terms
+        self._graph = graph
+        for name, history in config.history.items():
+            if (key_columns := _match_history(history, reading, query.key, config)) is not None:
+                self.source = name, key_columns
+                return
+        reason = "it needs a history of the rule's readings with their times; set `history` on the input"
+        raise InvalidSetting(f"{path}.late", reason)
+
+    # --- marks, which need the store's lock ---------------------------------------------------------------------
+
+    def find_keys(self, slot: Slot, match_quads: QuadMatcher) -> list[NamedNode] | None:
+        """Return the keys whose reading has its time in a slot, or None if the rule does not read that property."""
+        node, predicate, graph = slot
+        if str(predicate) != self._reading.time.predicate:
+            return None
+        properties = {(str(quad.predicate), str(quad.object)) for quad in match_quads(node, None, None, graph)}
+        if any(each.object.startswith("<") and each[1:] not in properties for each in self._reading.constants):
+            return []
+        keys = [node]
+        if (link := self._reading.link) is not None:
+            keys = [quad.subject for quad in match_quads(None, NamedNode(link.predicate[1:-1]), node, None)]
+        return [key for key in keys if isinstance(key, NamedNode)] or None
+
+    def build_mark(self, key: NamedNode, period: Period) -> list[Quad]:
+        """Return the quads of a new mark."""
+        terms = self._terms
+        node = NamedNode(f"{terms.alarm_prefix}late:{uuid.uuid4()}")
+        return [
+            Quad(node, terms.late_for, key, self._graph),
+            Quad(node, terms.late_from, _build_time_literal(period.start), self._graph),
+            Quad(node, terms.late_until, _build_time_literal(period.end), self._graph),
+            Quad(terms.rule, alarm_terms.STORED_IN, get_graph_iri(self._graph), self._graph),
+        ]
+
+    def list_marks(self, match_quads: QuadMatcher) -> dict[NamedNode, list[Mark]]:
+        """Return the stored marks of each key."""
+        terms = self._terms
+        marks: dict[NamedNode, list[Mark]] = {}
+        for node, _, key, _ in list(match_quads(None, terms.late_for, None, self._graph)):
+            start = self._read_time(node, terms.late_from, match_quads)
+            end = self._read_time(node, terms.late_until, match_quads)
+            if start and end and isinstance(key, NamedNode) and self._is_own_node(node):
+                marks.setdefault(key, []).append(Mark(node, Period(start, end)))
+        return marks
+
+    def list_covered_periods(self, key: NamedNode, match_quads: QuadMatcher) -> Iterator[Period]:
+        """Yield the period of each alarm that the rule has stored for a key."""
+        for alarm in self._list_alarms(key, match_quads):
+            if (since := self._read_time(alarm, alarm_terms.SINCE, match_quads)) is None:
+                continue
+            if any(match_quads(alarm, self._terms.open_for, None, self._graph)):
+                yield Period(since, datetime.max.replace(tzinfo=since.tzinfo))
+            else:
+                yield Period(since, self._read_time(alarm, alarm_terms.ENDED_AT, match_quads) or since)
+
+    def list_uncleared_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[NamedNode]:
+        """Return the late alarms of a key that were stored, but not yet cleared."""
+        return [
+            alarm
+            for alarm in self._list_alarms(key, match_quads)
+            if any(match_quads(alarm, alarm_terms.LATE, None, self._graph))
+            and not any(match_quads(alarm, alarm_terms.CLEARED_AT, None, self._graph))
+        ]
+
+    def _list_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[Any]:
+        nodes = [quad.subject for quad in match_quads(None, alarm_terms.ABOUT, key, self._graph)]
+        return list(filter(self._is_own_node, nodes))
+
+    def _is_own_node(self, node: object) -> bool:
+        return isinstance(node, NamedNode) and node.value.startswith(self._terms.alarm_prefix)
+
+    def _read_time(self, node: Any, property_: NamedNode, match_quads: QuadMatcher) -> datetime | None:
+        times = [read_time(quad.object) for quad in match_quads(node, property_, None, self._graph)]
+        return times[0] if times else None
+
+    # --- SPARQL -------------------------------------------------------------------------------------------------
+
+    def write_points_query(self, key: NamedNode, period: Period) -> str:
+        """Return a query for the fields of `JudgedPoint`, in a period and just before it."""
+        query = self._query
+        earlier_range = {"to": _build_time_literal(period.start), "last": _EARLIER_POINT_COUNT}
+        points = f"{self._format_clause(key, _describe_range(period))} UNION {self._format_clause(key, earlier_range)}"
+        rows = query.format_past_rows(self._reading, f"VALUES {query.key} {{ {key} }} {points}")
+        is_met, is_normal, value, unit = map(query.create_variable, ["isMet", "isNormal", "storedValue", "unit"])
+        return f"""{query.base_declaration}
+            SELECT {query.time} {is_met} {is_normal} {value} {unit} {{
+                {rows} {query.format_unit(unit)}
+                BIND(COALESCE(IF({query.format_when()}, true, false), false) AS {is_met})
+                BIND(IF({query.format_is_normal()}, true, false) AS {is_normal})
+                BIND(COALESCE({query.value}) AS {value})
+            }}"""
+
+    def write_history_check(self, key: NamedNode, period: Period) -> str:
+        """Return a query that has a row if the history has a point of a key in a period."""
+        return f"SELECT * {self._format_clause(key, _describe_range(period))} LIMIT 1"
+
+    def _format_clause(self, key: NamedNode, parameters: Mapping[str, object]) -> str:
+        history_name, key_columns = self.source
+        properties: dict[str, object] = {column: term or key for column, term in key_columns.items()}
+        properties |= {"time": self._reading.time.object, "value": self._reading.value.object, **parameters}
+        pairs = " ; ".join(f"<{HISTORY}{name}> {term}" for name, term in properties.items())
+        return f"{{ SERVICE <{HISTORY}{history_name}> {{ [] {pairs} }} }}"
+
+    def write_raise(self, key: NamedNode, stretch: Stretch) -> tuple[NamedNode, str]:
+        """Return a new alarm, and the update that stores it as an open one, so that outputs send its page."""
+        alarm = NamedNode(f"{self._terms.alarm_prefix}{uuid.uuid4()}")
+        objects_by_property = {
+            alarm_terms.RULE: self._terms.rule,
+            alarm_terms.ABOUT: key,
+            alarm_terms.SINCE: _build_time_literal(stretch.start.time),
+            alarm_terms.ENDED_AT: _build_time_literal(stretch.end.time),
+            alarm_terms.VALUE: stretch.start.value,
+            alarm_terms.UNIT: stretch.start.unit,
+            alarm_terms.LATE: Literal(value=True),
+        }
+        pairs = " ; ".join(f"{name} {term}" for name, term in objects_by_property.items() if term is not None)
+        triples = f"{alarm} a {alarm_terms.ALARM} ; {pairs} . {key} {alarm_terms.OPEN_ALARM} {alarm}"
+        return alarm, f"INSERT DATA {{ {format_in_graph(self._graph, triples)} }}"
+
+    def write_clear(self, key: NamedNode, alarm: NamedNode) -> str:
+        """Return the update that clears a late alarm."""
+        link = format_in_graph(self._graph, f"{key} {alarm_terms.OPEN_ALARM} {alarm}")
+        cleared = format_in_graph(self._graph, f"{alarm} {alarm_terms.CLEARED_AT} ?now")
+        return f"DELETE {{ {link} }} INSERT {{ {cleared} }} WHERE {{ BIND(NOW() AS ?now) }}"
+
+    def write_mark_removal(self, marks: Collection[Mark]) -> str:
+        """Return the update that deletes some marks."""
+        triples = format_in_graph(self._graph, "?mark ?property ?value")
+        nodes = " ".join(str(mark.node) for mark in marks)
+        return f"DELETE {{ {triples} }} WHERE {{ VALUES ?mark {{ {nodes} }} {triples} }}"
+
+
+def _describe_range(period: Period) -> dict[str, Literal]:
+    end = period.end + timedelta(microseconds=1)  # `to` is exclusive
+    return {"from": _build_time_literal(period.start), "to": _build_time_literal(end)}
+
+
+def _build_time_literal(time: datetime) -> Literal:
+    """Return a time in the spelling of the store."""
+    seconds, _, fraction = time.astimezone(UTC).replace(tzinfo=None).isoformat().partition(".")
+    return Literal(f"{seconds}.{fraction}".rstrip("0").rstrip(".") + "Z", datatype=_XSD_DATE_TIME)
+
+
+def _match_history(history: HistoryConfig, reading: SingleReading, key: str, config: Config) -> dict[str, str] | None:
+    """Return the term for each key column of a history that records a reading, or None. `key` gets an empty string."""
+    try:
+        parsed = parse_query(history.query, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
+    except RequestError:  # the check of the history reports it
+        return None
+    patterns = QueryPatterns(parsed).own
+    value = _find_pattern(patterns, reading.value.predicate, history.value)
+    time = _find_pattern(patterns, reading.time.predicate, history.time)
+    if value is None or time is None or value.subject != time.subject:
+        return None
+    terms = {value.subject: ""} if reading.value.subject == key else {}
+    constants = {pattern.predicate: pattern.object for pattern in reading.constants}
+    for subject, predicate, object_ in patterns:
+        if subject == value.subject and predicate in constants:
+            if not object_.startswith("?") and object_ != constants[predicate]:
+                return None
+            terms[object_] = constants[predicate]
+        elif reading.link is not None and (predicate, object_) == (reading.link.predicate, value.subject):
+            terms[subject] = ""
+    names = [name.removeprefix("?") for name in history.key]
+    if not all(f"?{name}" in terms for name in names):
+        return None
+    return {f"key_{name}" if len(names) > 1 else "key": terms[f"?{name}"] for name in names}
+
+
+def _find_pattern(patterns: Sequence[Pattern], predicate: str, variable: str) -> Pattern | None:
+    return next((each for each in patterns if each[1:] == (predicate, f"?{variable.removeprefix('?')}")), None)

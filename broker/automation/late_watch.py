@@ -1,0 +1,88 @@
+"""What becomes of late readings that an alarm rule would compare: a mark for the rule's job, or else a warning."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from itertools import chain
+
+from pyoxigraph import NamedNode, Quad
+
+from triplewire.broker.model import ElementOutcome, Elements, QuadMatcher
+from triplewire.broker.readings.elements import ElementPlan
+from triplewire.broker.readings.lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
+from triplewire.broker.update.effects import Effect
+
+from .alarms.late import Period
+from .alarms.rule import AlarmRule
+
+log = logging.getLogger("triplewire.broker.automation")
+
+_WARNING_DURATION_S = 86_400.0
+
+
+class LateWatch:
+    """The late readings under one version of the settings.
+
+    `count_values` returns how many of the values that an element replaces the rule with some name can read.
+    """
+
+    def __init__(self, rules: Mapping[str, AlarmRule], count_values: Callable[[str, Effect], int]) -> None:
+        self._rules = rules
+        self._count_values = count_values
+        self._warnings: dict[str, tuple[float, str]] = {}  # each with the monotonic time of its last cause
+
+    def record(self, elements: Elements, plan: ElementPlan, match_quads: QuadMatcher) -> set[Quad]:
+        """Return the marks for the late readings of an update that is about to be written."""
+        marks: set[Quad] = set()
+        if ElementOutcome.LATE not in plan.outcomes:
+            return marks
+        indexes_by_slot: dict[Slot, list[int]] = defaultdict(list)
+        for index, effect in enumerate(plan.effects):
+            for slot in list_slots(effect, elements.times[index]):
+                indexes_by_slot[slot].append(index)
+        horizon = compute_horizon()
+        for slot, indexes in indexes_by_slot.items():
+            stored_times = (time for _, time in list_times(match_quads(slot[0], slot[1], None, slot[2])))
+            stored_time = max((time for time in stored_times if time <= horizon), default=NO_TIME)
+            times = [elements.times[index] for index in indexes]
+            late_indexes = [index for index in indexes if plan.outcomes[index] is ElementOutcome.LATE]
+            late_times = [elements.times[index] for index in late_indexes if elements.times[index] < stored_time]
+            if not late_times:
+                continue
+            # A device that sends its last few readings each time includes the stored one, and goes on from there.
+            is_overlap = stored_time in times and (max(times) > stored_time or elements.message_delta is not None)
+            for name, rule in self._rules.items():
+                if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
+                    keys = rule.late.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
+                    is_judged = keys is not None and self._add_marks(marks, rule, keys, late_times, stored_time)
+                    if not (is_judged or is_overlap or elements.repeats_past):
+                        self.warn(name, f"{slot[0]!s:.200}")
+        return marks
+
+    def _add_marks(
+        self, marks: set[Quad], rule: AlarmRule, keys: Iterable[NamedNode], times: list[datetime], stored_time: datetime
+    ) -> bool:
+        """Mark the times that are not too late, and return whether that is all of them."""
+        late = rule.late
+        assert late is not None
+        if recent_times := [time for time in times if stored_time - time <= late.max_lateness]:
+            period = Period(min(recent_times), max(recent_times))
+            marks.update(chain.from_iterable(late.build_mark(key, period) for key in keys))
+        return len(recent_times) == len(times)
+
+    def warn(self, name: str, subject: str, advice: str = "") -> None:
+        """Report that a rule has not judged late readings. Only the log names their subject, which may be private."""
+        rule = self._rules[name]
+        warning = f"late readings were not judged; {advice or rule.late_advice}"
+        if not self.describe_warning(name):
+            log.warning("%s: %s (for example, those of %s)", rule.path, warning, subject)
+        self._warnings[name] = time.monotonic(), warning
+
+    def describe_warning(self, name: str) -> str:
+        """Return a rule's warning of the last day, or an empty string. Any thread may call this."""
+        warned_at, warning = self._warnings.get(name, (0.0, ""))
+        return warning if time.monotonic() - warned_at < _WARNING_DURATION_S else ""

@@ -1,0 +1,228 @@
+"""The job that judges late readings, for the alarm rules that set `late` (`broker/automation/alarms/late.py`).
+
+The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
+more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+from collections.abc import Callable, Container, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import Any, TypeVar
+
+import pyoxigraph
+from pyoxigraph import NamedNode
+
+from triplewire.broker.automation.alarms.late import LateRule, Mark, Period
+from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.stretches import JudgedPoint, Stretch, find_stretches
+from triplewire.broker.automation.automation import Automation
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import QuadMatcher, Update
+from triplewire.broker.readings.lateness import parse_reading_time
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
+
+from .part import PartContext
+
+log = logging.getLogger("triplewire.broker.automation")
+
+MAX_BACKLOG_PAUSE_S = 900.0
+_POLL_INTERVAL_S = 0.25
+_RETRY_DELAY_S = 10.0
+_REST_TO_SCAN_RATIO = 20
+_FIRST_MARGIN = timedelta(hours=1)
+
+_Result = TypeVar("_Result")
+
+
+class LateAlarmJobs:
+    """The jobs of a broker's rules, which run between `start` and `stop`."""
+
+    def __init__(self, context: PartContext, automation: Automation) -> None:
+        self._context = context
+        self._automation = automation
+        self._jobs: dict[str, LateAlarmJob] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    def replace_rules(self, rules: Mapping[str, AlarmRule], unchanged_sections: Container[str]) -> None:
+        """Continue with other rules. The jobs of new and edited ones wait for `start`."""
+        engine = self._context.engine
+        for name in list(self._jobs):
+            # A rule also depends on the histories, whose sections are separate.
+            if f"alarms.{name}" not in unchanged_sections or not self._jobs[name].reads_same_history(rules[name]):
+                del self._jobs[name]
+                if name in self._tasks:
+                    self._tasks.pop(name).cancel()
+        for name, rule in rules.items():
+            if rule.late is not None and name not in self._jobs:
+                warn = partial(self._warn, name)
+                self._jobs[name] = LateAlarmJob(rule, engine.scheduler, engine.require_embedded_store(), warn)
+
+    def _warn(self, name: str, subject: str, advice: str) -> None:
+        if (late_readings := self._automation.late_readings) is not None:
+            late_readings.warn(name, subject, advice)
+
+    def start(self) -> None:
+        """Start the jobs that are not running."""
+        for name in self._jobs.keys() - self._tasks.keys():
+            self._tasks[name] = self._context.supervisor.start(f"alarms.{name}", self._jobs[name].run)
+
+    async def stop(self) -> None:
+        """Cancel all jobs."""
+        tasks = list(self._tasks.values())
+        self._tasks.clear()
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def list_problems(self) -> dict[str, str]:
+        """Return the problem of each running job, by the name of its rule."""
+        return {name: self._jobs[name].problem for name in self._tasks}
+
+
+class LateAlarmJob:
+    """The loop for one rule. `warn` is called with a key and with advice if late readings cannot be judged at all.
+
+    Attributes:
+        problem: Why late readings cannot be judged at the moment, or an empty string.
+    """
+
+    def __init__(
+        self, rule: AlarmRule, scheduler: Scheduler, store: EmbeddedStore, warn: Callable[[str, str], None]
+    ) -> None:
+        assert rule.late is not None
+        self.problem = ""
+        self._rule = rule
+        self._late: LateRule = rule.late
+        self._scheduler = scheduler
+        self._store = store
+        self._warn = warn
+        self._seen_at: dict[Mark, float] = {}  # monotonic times
+        self._due_at: dict[NamedNode, float] = {}  # when to judge a key again that has no new mark
+        self._errors: dict[NamedNode, str] = {}
+
+    def reads_same_history(self, rule: AlarmRule) -> bool:
+        """Check whether another version of the same rule finds its points in the same place."""
+        return rule.late is not None and rule.late.source == self._late.source
+
+    async def run(self) -> None:
+        """Judge the keys that have marks, until canceled."""
+        while True:
+            now = time.monotonic()
+            marks_by_key = await self._read(self._late.list_marks)
+            scan_s = time.monotonic() - now
+            earlier = self._seen_at
+            self._seen_at = {mark: earlier.get(mark, now) for marks in marks_by_key.values() for mark in marks}
+            self._due_at = {key: due_at for key, due_at in self._due_at.items() if key in marks_by_key}
+            self._errors = {key: error for key, error in self._errors.items() if key in marks_by_key}
+            for key, marks in marks_by_key.items():
+                if self._due_at.get(key, now) <= now or any(mark not in earlier for mark in marks):
+                    await self._attempt(key, marks)
+            self.problem = next(iter(self._errors.values()), "")
+            await asyncio.sleep(max(_POLL_INTERVAL_S, min(_REST_TO_SCAN_RATIO * scan_s, _RETRY_DELAY_S)))
+
+    async def _attempt(self, key: NamedNode, marks: Sequence[Mark]) -> None:
+        try:
+            await self._judge(key, marks)
+        except BrokerError as error:
+            if not self._errors:
+                log.warning("%s cannot judge the late readings of %s: %.500s", self._rule.path, key, error.description)
+            self._errors[key] = f"late readings cannot be judged: {error.description:.500}"
+            self._due_at[key] = time.monotonic() + _RETRY_DELAY_S
+        else:
+            self._errors.pop(key, None)
+
+    async def _judge(self, key: NamedNode, marks: Sequence[Mark]) -> None:
+        late = self._late
+        for alarm in await self._read(partial(late.list_uncleared_alarms, key)):
+            await self._write(late.write_clear(key, alarm))
+        period = Period(min(mark.period.start for mark in marks), max(mark.period.end for mark in marks))
+        points = await self._read_points(key, period)
+        if not any(period.start <= point.time <= period.end for point in points):
+            await self._check_history(key, period)
+        covered_periods = await self._read(lambda match_quads: list(late.list_covered_periods(key, match_quads)))
+        waiting_marks: set[Mark] = set()
+        self._due_at[key] = math.inf
+        for stretch in find_stretches(points, timedelta(microseconds=self._rule.delay_ns // 1000)):
+            own_marks = [mark for mark in marks if _touches(mark.period, stretch)]
+            if not own_marks or any(_covers(each, stretch) for each in covered_periods):
+                continue
+            due_at = max(map(self._seen_at.__getitem__, own_marks)) + MAX_BACKLOG_PAUSE_S
+            if stretch.is_complete or due_at <= time.monotonic():
+                alarm, update = late.write_raise(key, stretch)
+                await self._write(update)
+                await self._write(late.write_clear(key, alarm))
+            else:
+                waiting_marks.update(own_marks)
+                self._due_at[key] = min(self._due_at[key], due_at)
+        # This comes last, so that a kill at any earlier point has the key judged again.
+        if finished_marks := set(marks) - waiting_marks:
+            await self._write(late.write_mark_removal(finished_marks))
+
+    async def _check_history(self, key: NamedNode, period: Period) -> None:
+        """Report a period without rows if the history lacks its points. A key that the rule does not watch is fine."""
+        if not await self._select(self._late.write_history_check(key, period)):
+            self._warn(str(key), "the history lacks their points, so check its `query` and `max_age`")
+
+    async def _read_points(self, key: NamedNode, period: Period) -> list[JudgedPoint]:
+        """Return the points of a period, and enough of those around it to begin and end with a normal one."""
+        margin = timedelta()
+        while True:
+            query = self._late.write_points_query(key, Period(period.start - margin, period.end + margin))
+            points = await asyncio.to_thread(_merge_rows, await self._select(query))
+            if not points or margin >= self._late.max_lateness:
+                return points
+            has_start = any(point.is_normal and point.time <= period.start for point in points)
+            if has_start and any(point.is_normal and point.time >= period.end for point in points):
+                return points
+            margin = max(8 * margin, _FIRST_MARGIN)
+
+    async def _select(self, sparql: str) -> list[Any]:
+        query = replace(self._rule.key_count_query, sparql=sparql)  # which has the rule's dataset
+        results = await self._scheduler.query(query, lambda _: TSV_RESULTS_FORMAT)
+        try:
+            tsv = b"".join([chunk async for chunk in results.chunks()])
+        finally:
+            results.close()
+        return await asyncio.to_thread(_parse_rows, tsv)
+
+    async def _write(self, sparql: str) -> None:
+        await self._scheduler.submit(Update(sparql, author=self._rule.path))
+
+    async def _read(self, read: Callable[[QuadMatcher], _Result]) -> _Result:
+        def read_with_lock() -> _Result:
+            with self._store.store_lock:
+                return read(self._store.match_quads)
+
+        return await asyncio.to_thread(read_with_lock)
+
+
+def _parse_rows(tsv: bytes) -> list[Any]:
+    solutions: Any = pyoxigraph.parse_query_results(tsv, pyoxigraph.QueryResultsFormat.TSV)
+    return list(map(tuple, solutions))
+
+
+def _merge_rows(rows: Sequence[Any]) -> list[JudgedPoint]:
+    """Return one point for each time. A key has several rows if it has several limits, and the worst one counts."""
+    points = [
+        JudgedPoint(parse_reading_time(time.value), is_met.value == "true", is_normal.value == "true", value, unit)
+        for time, is_met, is_normal, value, unit in rows
+    ]
+    points.sort(key=lambda point: (point.time, point.is_met, not point.is_normal))
+    return list({point.time: point for point in points}.values())
+
+
+def _touches(period: Period, stretch: Stretch) -> bool:
+    return period.start <= stretch.end.time and stretch.first.time <= period.end
+
+
+def _covers(alarm: Period, stretch: Stretch) -> bool:
+    return alarm.start == stretch.start.time or (alarm.start <= stretch.end.time and stretch.start.time < alarm.end)

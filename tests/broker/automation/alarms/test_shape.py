@@ -1,0 +1,134 @@
+"""Rules over several readings: the time of a row, the row that ends a condition, and the warning."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from support.alarms import TW, AlarmBroker
+from support.automation import PREFIXES
+from support.clocked import time_literal
+
+from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.shape import RuleShape
+from triplewire.broker.config import Config, build_section
+from triplewire.spu.units.unit import EvaluationStrategy
+
+WINDOW = "?window :in ?room ; :reading [ :property :open ; :value ?open ; :time ?time ] ."
+VALVE = "?valve :in ?room ; :reading [ :property :heat ; :value ?heat ] ."
+FLAT_WINDOW = "?window :in ?room ; :open ?open ; :at ?time ."
+QUERIES = {
+    "blank_nodes": f"SELECT * {{ {WINDOW} {VALVE} }}",
+    "both_times": f"SELECT * {{ {WINDOW} {VALVE.replace('?heat', '?heat ; :time ?other')} }}",
+    "hidden_devices": f"SELECT DISTINCT ?room ?open ?heat ?time {{ {WINDOW} {VALVE} }}",
+    "paths": f"SELECT * {{ {WINDOW} ?valve :in ?room ; a :Valve ; :reading/:value ?heat }}",
+    "computed": f"SELECT * {{ {WINDOW} {VALVE.replace('?heat', '?level')} BIND(?level * 1 AS ?heat) }}",
+    "optional": f"SELECT * {{ {WINDOW} OPTIONAL {{ {VALVE} }} }}",
+    "own_vocabulary": f"SELECT * {{ {FLAT_WINDOW} ?valve :in ?room ; :heat ?heat }}",
+}
+RULE = {"key": "room", "when": "?open = 1 && ?heat = 1", "for": "10m", "time": "time"}
+QUANTITIES = {"w1": "open", "w2": "open", "v": "heat"}
+
+
+def start(name="blank_nodes", **sections):
+    broker = AlarmBroker(alarms={"waste": RULE | {"query": QUERIES[name]}}, **sections)
+    broker.update("INSERT DATA { :w1 :in :room . :w2 :in :room . :v :in :room ; a :Valve }")
+    return broker
+
+
+def format_minute(minute):
+    return time_literal(60 * (minute - 1000))
+
+
+def report(broker, device, value, minute):
+    """Store a state in both vocabularies. Minute 1000 is the present."""
+    quantity = QUANTITIES[device]
+    broker.update(
+        f"""DELETE WHERE {{ :{device}_r ?p ?o }} ; DELETE WHERE {{ :{device} :{quantity} ?v ; :at ?t }} ;
+        INSERT DATA {{ :{device} :reading :{device}_r ; :{quantity} {value} ; :at {format_minute(minute)} .
+            :{device}_r :property :{quantity} ; :value {value} ; :time {format_minute(minute)} }}"""
+    )
+
+
+def assert_alarms(broker, periods):
+    expected = " ".join(f"({format_minute(since)} {format_minute(end)})" for since, end in periods)
+    query = f"{TW} SELECT ?since {{ VALUES (?since ?end) {{ {expected} }} [] tw:since ?since ; tw:endedAt ?end }}"
+    assert (len(broker.select(query)), broker.counts) == (len(periods), (len(periods), len(periods)))
+
+
+@pytest.mark.parametrize("name", QUERIES)
+def test_alarms_of_two_windows_and_a_valve_equal_a_model(name):
+    rng = random.Random(len(name))
+    switches = [(rng.choice([*QUANTITIES]), int(rng.random() < 0.6)) for _ in range(90)]
+    off = [(device, 0) for device in QUANTITIES]
+    values, since, periods, minute = {}, None, [], 0
+    with start(name) as broker:
+        for device, value in [*off, *switches, *off]:
+            minute += rng.choice([1, 2, 7])
+            report(broker, device, value, minute)
+            values[device] = value
+            if values.get("v") and (values["w1"] or values["w2"]):
+                since = since or minute
+            elif since:
+                periods += [(since, minute)] if minute - since >= 10 else []
+                since = None
+        assert len(periods) > 1
+        assert_alarms(broker, periods)
+        assert broker.select("SELECT ?p { [] ?p [] FILTER(CONTAINS(STR(?p), '#pending')) }") == []
+        groups = broker.subscriptions.find_affected_query_groups(None)
+        assert EvaluationStrategy.FULL not in {group.evaluation_strategy for group in groups}
+
+
+def test_clock_of_a_closed_window_does_not_lengthen_a_short_overlap():
+    with start() as broker:
+        for state in ("v", 1, 0), ("w1", 1, 1), ("w2", 0, 60), ("w1", 0, 3):
+            report(broker, *state)
+        assert broker.counts == (0, 0)
+
+
+@pytest.mark.parametrize(("end_minute", "periods"), [(1009, []), (1010, [(1000, 1010)])])
+def test_alarm_that_began_at_the_time_of_one_reading_continues_from_the_newest(
+    tmp_path, monkeypatch, end_minute, periods
+):
+    store = {"data": str(tmp_path)}
+    with monkeypatch.context() as patch:
+        patch.setattr(RuleShape, "extend_query", lambda *_: None)  # as in version 0.8
+        with start(store=store) as broker:
+            for state in ("w1", 1, 960), ("v", 1, 1000), ("v", 1, 1004):
+                report(broker, *state)
+    with start(store=store) as broker:
+        assert broker.counts == (0, 0)
+        report(broker, "v", 0, end_minute)
+        assert_alarms(broker, periods)
+
+
+def build_rule(query, **settings):
+    section = RULE | {"query": query} | settings
+    return AlarmRule("a", build_section(Config, {"sparql": {"prefixes": PREFIXES}, "alarms": {"a": section}}))
+
+
+SEPARATE_TIMES = "SELECT * { ?room :open ?open ; :openAt ?time ; :heat ?heat ; :heatAt ?other }"
+GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?time)
+    {{ {WINDOW.replace("?open", "?o").replace("?time", "?t")} {VALVE.replace("?heat", "?h")} }} GROUP BY ?room"""
+
+
+@pytest.mark.parametrize(
+    ("query", "is_warned"),
+    [
+        *((query, False) for query in QUERIES.values()),
+        (SEPARATE_TIMES, True),
+        (SEPARATE_TIMES.replace("?time", "?t").replace("}", "BIND(IF(?t > ?other, ?t, ?other) AS ?time) }"), False),
+        (GROUPED, True),
+        (f"SELECT * {{ {WINDOW} {{ SELECT ?room ?heat {{ {VALVE} }} }} }}", True),
+        ("SELECT * { ?room :open ?open ; :heat ?heat ; :at ?time }", False),
+    ],
+)
+def test_time_that_the_rule_cannot_follow_gets_a_warning(query, is_warned):
+    assert [warning.partition(":")[0] for warning in build_rule(query).list_warnings()] == ["alarms.a.time"] * is_warned
+
+
+@pytest.mark.parametrize("further_pattern", ["", "FILTER NOT EXISTS { ?room :muted true }", "?room :kind [ :max ?m ]"])
+def test_rule_on_one_reading_is_not_rewritten(further_pattern):
+    reading = "?room :limit ?limit ; :reading [ :property :t ; :value ?value ; :time ?time ]"
+    query = build_rule(f"SELECT * {{ {reading} . {further_pattern} }}", when="?value > ?limit").query
+    assert (query.row_time, query.row_id, query.shape.has_one_reading) == ("?time", "", True)

@@ -1,0 +1,42 @@
+"""The alarms of past readings, and when a missing piece of a backlog can still change them."""
+
+from __future__ import annotations
+
+import random
+from datetime import datetime, timedelta
+
+import pytest
+from support import packed_readings as packed
+
+from triplewire.broker.automation.alarms.stretches import JudgedPoint, find_stretches
+
+
+def judge(readings, delay=packed.DELAY):
+    points = [
+        JudgedPoint(datetime.fromisoformat(each["time"]), each["value"] > packed.LIMIT, each["value"] <= packed.NORMAL)
+        for each in readings
+    ]
+    return list(find_stretches(points, delay))
+
+
+def generate_series(seed):
+    return [each for each in packed.generate_readings(random.Random(seed), 80, jitter=(0,)) if each["id"] == "a"]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_whole_series_has_the_alarms_of_the_model(seed):
+    readings = generate_series(seed)
+    stretches = judge(readings)
+    starts = [datetime.fromisoformat(since) for _, since in packed.compute_alarms(readings)]
+    assert [stretch.start.time for stretch in stretches] == starts
+    assert all(stretch.is_complete for stretch in stretches)
+
+
+@pytest.mark.parametrize("delay", [timedelta(), packed.DELAY])
+def test_complete_stretch_stays_the_same_when_a_missing_piece_arrives(delay):
+    readings = generate_series(1)
+    final = {(stretch.start, stretch.end) for stretch in judge(readings, delay)}
+    for start in range(1, len(readings) - 1):
+        for end in range(start + 1, len(readings), 3):
+            stretches = judge(readings[:start] + readings[end:], delay)
+            assert {(stretch.start, stretch.end) for stretch in stretches if stretch.is_complete} <= final

@@ -1,0 +1,98 @@
+"""Late readings at a real broker: which ones raise an alarm, and when a rule says that it has not judged them."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+from support import packed_readings as packed
+from support.packed_readings import build_reading
+from support.reloading import write_settings
+from support.running import RunningBroker
+from support.waiting import wait_until
+
+from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.short_form import add_input_histories, add_input_prefixes
+from triplewire.broker.errors import InvalidSetting
+
+ONE_SENSOR = packed.DELAYED | {
+    "query": "SELECT * { ?sensor ex:reading [ ex:property ex:value ; ex:value ?value ; ex:time ?time ] }"
+}
+RULES = {
+    "judged": ONE_SENSOR | {"late": "2h", "graph": "urn:alarms", "value": "value"},
+    "plain": ONE_SENSOR,
+    "other": ONE_SENSOR | {"query": ONE_SENSOR["query"].replace("ex:property ex:value", "ex:property ex:wind")},
+    "area": ONE_SENSOR | {"query": ONE_SENSOR["query"].replace("?sensor", "?sensor ex:has []. [] "), "late": "1d"},
+    "silent": {
+        "query": "SELECT DISTINCT ?sensor { ?sensor ex:reading [] }",
+        "key": "sensor",
+        "when": 'NOT EXISTS { ?sensor ex:reading/ex:time ?time FILTER(?time > NOW() - "P9999D"^^xsd:duration) }',
+    },
+}
+INPUT = packed.SHORT_FORM | {"receive": True, "history": "readings", "values": {"value": {"unit": "K"}}}
+LATE_ALARMS = """SELECT ?since ?end ?v ?unit
+    { GRAPH ?g { [] tw:late true ; tw:since ?since ; tw:endedAt ?end ; tw:value ?v ; tw:unit ?unit } }"""
+
+
+class Site:
+    def __init__(self, broker):
+        self._url = broker.http
+
+    def post(self, sensor, values_by_minute):
+        readings = [build_reading(sensor, minute, value) for minute, value in values_by_minute.items()]
+        httpx.post(f"{self._url}/inputs/a", json=readings, timeout=60).raise_for_status()
+
+    def select(self, query):
+        response = httpx.get(f"{self._url}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=60)
+        return response.raise_for_status().text.split()[1:]
+
+    def list_late_alarms(self):
+        wait_until(lambda: not self.select("SELECT * { GRAPH ?g { ?mark <urn:triplewire:alarms:judged#lateFor> [] } }"))
+        return self.select(LATE_ALARMS)
+
+    def list_warned_rules(self):
+        rules = httpx.get(f"{self._url}/health", timeout=60).json()["alarms"]["of"]
+        return [name for name, fields in rules.items() if "late readings" in fields.get("warning", "")]
+
+
+@pytest.fixture
+def site(tmp_path):
+    write_settings(tmp_path / "broker.toml", {"inputs": {"a": INPUT}, "alarms": RULES})
+    broker = RunningBroker.start(f"--config={tmp_path}/broker.toml", f"--data={tmp_path}/data", memory=False)
+    yield Site(broker)
+    broker.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
+    site.post("overlapping", {0: 4, 5: 4, 10: 4})
+    site.post("overlapping", {5: 4, 10: 4, 15: 4})
+    assert site.list_warned_rules() == []
+
+    site.post("peaks", {0: 4, 10: 4, 15: 4, 20: 4, 30: 4})
+    site.post("peaks", {5: 9, 25: 9})
+    site.post("covered", {0: 4, 5: 9, 20: 9, 25: 4})
+    site.post("covered", {10: 9, 15: 9})
+    assert site.list_late_alarms() == []
+    assert site.list_warned_rules() == ["plain", "area"]
+
+    site.post("began_live", {0: 4, 5: 4, 25: 9, 30: 4})
+    site.post("began_live", {10: 4, 15: 10, 20: 9})
+    assert site.list_late_alarms() == ["2024-05-01T00:15:00Z,2024-05-01T00:30:00Z,10,K"]
+
+    site.post("old", {200: 4})
+    site.post("old", {0: 4, 5: 9, 10: 9, 15: 9, 20: 4})
+    assert len(site.list_late_alarms()) == 1
+    assert site.list_warned_rules() == ["judged", "plain", "area"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "input_"),
+    [({}, {"history": ""}), ({"time": ""}, {}), ({"late": "40d"}, {}), ({"late": "soon"}, {})],
+)
+def test_setting_that_cannot_work_is_refused(rule, input_):
+    settings = {"inputs": {"a": INPUT | input_}, "alarms": {"a": RULES["judged"] | rule}}
+    config = add_input_histories(build_section(Config, add_input_prefixes(settings)))
+    with pytest.raises(InvalidSetting, match=r"alarms\.a\.late"):
+        AlarmRule("a", config)
