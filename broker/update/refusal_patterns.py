@@ -13,7 +13,7 @@ Both versions compare dates by their calendar days, because `xsd:date(NOW())` ha
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from triplewire.broker.errors import QueryTooComplex
@@ -48,6 +48,33 @@ def rewrite_pattern(parsed: ParsedSparql[object], pattern: tree.GroupGraphPatter
     rewriter = _PatternRewriter(parsed, pattern)
     rewriter.let_failures_match(pattern, is_negated=False)
     return PatternVersions(certain, rewriter.text_of(pattern), _is_monotone(pattern))
+
+
+def find_negated_optional_variables(pattern: tree.GroupGraphPattern) -> set[str]:
+    """Return the variables with which a pattern negates an OPTIONAL, through !BOUND, whose condition can fail.
+
+    The possible version does not know of that negation, so it can miss a match that depends on a failure.
+    """
+    optional_variables: set[str] = set()
+    negated_variables: set[str] = set()
+    for node in tree.walk(pattern):
+        match node:
+            case tree.OptionalPattern(group):
+                if any(isinstance(each, tree.Filter) and _can_fail(each.expression) for each in tree.walk(group)):
+                    optional_variables |= tree.variables_in_scope(group)
+            case tree.Filter(expression):
+                negated_variables.update(_list_variables_tested_as_unbound(expression, is_negated=False))
+    return optional_variables & negated_variables
+
+
+def _list_variables_tested_as_unbound(expression: tree.Expression, *, is_negated: bool) -> Iterator[str]:
+    match expression:
+        case tree.FunctionCall("BOUND") if is_negated:
+            yield from expression.variables
+        case tree.UnaryOperation("!"):
+            is_negated = not is_negated
+    for child in expression.children:
+        yield from _list_variables_tested_as_unbound(child, is_negated=is_negated)
 
 
 class _PatternRewriter(SparqlTextRewriter):

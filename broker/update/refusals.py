@@ -19,6 +19,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import MalformedRequest, QueryTooComplex, RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Update
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.guard import check_update_limits
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 
@@ -34,6 +35,28 @@ _TRIAL_START = "INSERT { [] <urn:triplewire:matches> true } WHERE "
 def build_trial_update(declarations: str, pattern: str) -> str:
     """Return the text of the trial update for a pattern, which follows BASE and PREFIX `declarations`."""
     return f"{declarations} {_TRIAL_START}{{ {pattern}\n}}"  # the pattern may end with a comment
+
+
+def check_rewriting(trial: Update, config: SparqlConfig, limits: LimitsConfig) -> None:
+    """Raise `QueryTooComplex` if the pattern of a trial update can be checked only as it is written."""
+    certain, possible, _ = _rewrite(trial, config, limits)
+    for pattern in {certain, possible}:
+        check_update_limits(_build_lookup(trial, pattern).sparql, limits)
+
+
+def _rewrite(trial: Update, config: SparqlConfig, limits: LimitsConfig) -> PatternVersions:
+    validate_update(trial.sparql, trial, limits)
+    parsed = parse_update(trial.sparql, Prologue.get_cached(config.base_iri, config.prefixes))
+    match parsed.syntax_tree:
+        case [tree.ModifyUpdate(where=pattern)]:
+            return rewrite_pattern(parsed, pattern)
+    raise MalformedRequest("a forwarded refusal must be one update with a WHERE clause")
+
+
+def _build_lookup(trial: Update, pattern: str) -> Update:
+    """Return a trial update for the first match of another version of the pattern."""
+    declarations = trial.sparql.partition(_TRIAL_START)[0]
+    return replace(trial, sparql=build_trial_update(declarations, f"SELECT * {pattern} LIMIT 1"))
 
 
 class RefusalChecker:
@@ -79,7 +102,7 @@ class RefusalChecker:
         log.warning("a call has passed the rule %r without a check for failed comparisons: %s", reason, error)
 
     def _check_versions(self, store: pyoxigraph.Store, trial: Update, reason: str) -> None:
-        certain, possible, is_monotone = self._rewrite(trial)
+        certain, possible, is_monotone = _rewrite(trial, self._config, self._limits)
         may_match = self._has_match(store, trial, possible)
         if certain == possible or (is_monotone and not may_match):
             has_match = may_match
@@ -93,15 +116,5 @@ class RefusalChecker:
                 "the values may have different types, or only one of two times may have a zone"
             )
 
-    def _rewrite(self, trial: Update) -> PatternVersions:
-        validate_update(trial.sparql, trial, self._limits)
-        parsed = parse_update(trial.sparql, Prologue.get_cached(self._config.base_iri, self._config.prefixes))
-        match parsed.syntax_tree:
-            case [tree.ModifyUpdate(where=pattern)]:
-                return rewrite_pattern(parsed, pattern)
-        raise MalformedRequest("a forwarded refusal must be one update with a WHERE clause")
-
     def _has_match(self, store: pyoxigraph.Store, trial: Update, pattern: str) -> bool:
-        declarations = trial.sparql.partition(_TRIAL_START)[0]
-        sparql = build_trial_update(declarations, f"SELECT * {pattern} LIMIT 1")
-        return bool(self._general_planner.compute_delta(store, replace(trial, sparql=sparql)))
+        return bool(self._general_planner.compute_delta(store, _build_lookup(trial, pattern)))

@@ -6,14 +6,16 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from triplewire.broker.config import Config
-from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
+from triplewire.broker.errors import InvalidSetting, ProfileError, QueryTooComplex, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Refusal
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologue import end_of_declarations
-from triplewire.broker.update.refusals import build_trial_update
+from triplewire.broker.update.refusal_patterns import find_negated_optional_variables
+from triplewire.broker.update.refusals import build_trial_update, check_rewriting
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.gates.connectors.conversion.configured_update import ConfiguredUpdate, check_example_syntax
+from triplewire.jsap.check_entries import make_sample_binding_values
 from triplewire.jsap.variable_scan import scan_variables
 
 from .text_checks import TextUsage, check_text
@@ -58,6 +60,7 @@ class RefusalTemplate:
         except (ValueError, ProfileError, RequestError, SyntaxError) as error:
             raise InvalidSetting(setting, f"{reason!r}: {error}") from error
         self._binder = UpdateBinder(*trial)
+        self._trial = trial
 
     def describe_mistakes(self, update_usage: TextUsage, config: Config) -> Iterator[str]:
         """Yield a warning for each likely mistake that would keep the pattern from doing its job."""
@@ -71,6 +74,25 @@ class RefusalTemplate:
                 f"{start} reads the default graph, because the update's WITH or USING does not apply to it; "
                 "add GRAPH to the pattern, or else use GRAPH in the update"
             )
+        for name in sorted(set().union(*map(find_negated_optional_variables, self.usage.where_clauses))):
+            yield (
+                f"{start} tests !BOUND(?{name}) after an OPTIONAL with a comparison, so a call can pass if that "
+                "comparison fails; use FILTER NOT EXISTS"
+            )
+        if self._is_too_complex_to_rewrite(config):
+            yield (
+                f"{start} is too complex for the check for failed comparisons, so a call can pass if one fails; "
+                "split it into several rules"
+            )
+
+    def _is_too_complex_to_rewrite(self, config: Config) -> bool:
+        profile, update_id = self._trial
+        values = make_sample_binding_values(profile.updates[update_id], profile.namespaces)
+        try:
+            check_rewriting(profile.update(update_id, values), config.sparql, config.limits)
+        except (ProfileError, RequestError) as error:  # for any other error, the examples are at fault
+            return isinstance(error, QueryTooComplex)
+        return False
 
     def bind(self, values: Mapping[str, object]) -> Refusal:
         """Fill in the values of a call. Raise `ValueError` if one is invalid."""

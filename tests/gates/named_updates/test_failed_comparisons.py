@@ -155,3 +155,28 @@ def test_rule_that_is_too_complex_to_rewrite_applies_as_written_with_a_warning(d
     registry = define(SAVE, refuse={"Too large": f":s :p ?a ; :q ?b FILTER({condition})"})
     assert [call(registry, f":s :p {value} ; :q 2") for value in (1, 3)] == [PASSED, REFUSED]
     assert "Too large" in caplog.text
+    (warning,) = registry.by_name["u"].warnings
+    assert "Too large" in warning
+
+
+@pytest.mark.quick_cases(2)
+@pytest.mark.parametrize("count", [5, 70, 30, 40, 45, 50, 55, 60])
+def test_check_warns_of_exactly_the_rules_that_are_too_complex_to_stop_a_call(define, count):
+    condition = " && ".join(f"?a > ?v + {number}" for number in range(count))
+    registry = define(SAVE, {"v": "xsd:integer"}, {"why": f":s :p ?a FILTER({condition})"})
+    assert call(registry, ':s :p "text"', v=1) == (PASSED if registry.by_name["u"].warnings else UNDECIDED)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "warning_count"),
+    [
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!BOUND(?a) && ?b > 1)", 1),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!(BOUND(?a) || ?b <= 1))", 1),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(BOUND(?a))", 0),
+        (":s :q ?b OPTIONAL { :s :p ?a } FILTER(!BOUND(?a) || ?a > 1)", 0),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a != :x) } FILTER(!BOUND(?a))", 0),
+        (":s :q ?b FILTER NOT EXISTS { :s :p ?a FILTER(?a >= 1) } FILTER(?b > 1)", 0),
+    ],
+)
+def test_check_warns_of_a_comparison_that_bound_negates(define, pattern, warning_count):
+    assert len(define(SAVE, refuse={"why": pattern}).by_name["u"].warnings) == warning_count
