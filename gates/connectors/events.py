@@ -17,6 +17,13 @@ _JSON_SEQUENCE_FIELD_PATTERN = re.compile(rb'"sequence":-?[0-9]+')
 _NAME_AFTER_DOLLAR_PATTERN = re.compile(r"\$(?:\{ *|(?!\d))(\w+)")  # also in a malformed placeholder
 
 
+class AlarmState(NamedTuple):
+    """When an alarm was cleared, in seconds since 1970 or None, and whether its key has it as `tw:openAlarm`."""
+
+    cleared_at: float | None
+    is_linked: bool
+
+
 @dataclass(frozen=True, slots=True)
 class QueryResultsChange:
     """The rows added to and removed from a query's results.
@@ -25,12 +32,15 @@ class QueryResultsChange:
 
     Each row is the text of its object in SPARQL Results JSON, so that it can be compared, stored and sent
     without parsing.
+
+    If the query lists alarms, `alarm_states` has each new state by the alarm's IRI, and None for a deleted alarm.
     """
 
     vars: tuple[str, ...]
     added: Counter[str]
     removed: Counter[str]
     is_initial_results: bool = False
+    alarm_states: Mapping[str, AlarmState | None] | None = None
 
     @classmethod
     def from_notification(cls, notification: Notification) -> QueryResultsChange:

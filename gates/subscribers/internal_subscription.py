@@ -78,6 +78,25 @@ class InternalSubscription:
     async def wait_for_room_for_results(self) -> None:
         """Wait until the subclass has room for the results of a new subscription."""
 
+    async def prepare_query(self, query: Query) -> Query:
+        """Return what a new subscription asks for in place of the configured query. This may raise BrokerError."""
+        return query
+
+    async def fetch_results(self, query: Query) -> Notification:
+        """Return the present results of another query, as a first notification. Raise BrokerError if that fails."""
+        batches: list[MessageBatch] = []
+        send_queue = BoundedSendQueue(self._limits)
+        subscriber = self._scheduler.add_subscriber(send_queue)
+        try:
+            await self._scheduler.submit(SubscribeRequest(query, subscriber, is_internal=True))
+            send_queue.finish()
+            await send_queue.run_send_loop(batches.append)
+        finally:
+            self._scheduler.remove_subscriber(subscriber)
+        results, _ = batches[0][0]
+        assert isinstance(results, Notification), "a subscribe that fails raises its error"
+        return results
+
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Receive changes of the query's results, each with its JSON encoding. Subclasses must implement this.
 
@@ -101,13 +120,14 @@ class InternalSubscription:
             await asyncio.sleep(backoff.next_delay_s())
 
     async def _subscribe_and_consume(self) -> None:
+        query = await self.prepare_query(self._query)
         send_queue = BoundedSendQueue(self._limits)
         subscriber = self._scheduler.add_subscriber(send_queue)
         self._send_queue = send_queue
         self._ended_event.clear()
         self._requested_event.set()  # no other task runs before `submit` has queued the request
         try:
-            await self._scheduler.submit(SubscribeRequest(self._query, subscriber, is_internal=True))
+            await self._scheduler.submit(SubscribeRequest(query, subscriber, is_internal=True))
             self.successful_subscribe_count += 1
             self.last_error = ""
             await send_queue.run_send_loop(self._handle_message_batch)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import tomllib
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 
 import httpx
 import pytest
@@ -29,7 +29,7 @@ class Alertmanager:
         self.url = f"http://{self._address}/api/v2/alerts"
         settings = {
             "global": {"resolve_timeout": "2s"},
-            "route": {"receiver": "pager", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s"},
+            "route": {"receiver": "pager", "group_by": ["..."], "group_wait": "1s", "group_interval": "1s"},
             "receivers": [{"name": "pager", "webhook_configs": [{"url": webhook_url}]}],
         }
         (folder / "alertmanager.yml").write_text(json.dumps(settings))
@@ -67,33 +67,63 @@ def post_temperature(broker, value):
     httpx.post(f"{broker.http}/inputs/posts", json={"id": "cellar", "temperature": value}).raise_for_status()
 
 
-def test_alarm_stays_open_over_restarts_of_both_programs_until_it_clears(tmp_path):
-    with ExitStack() as stack:
-        pager = WebhookServer().start()
-        stack.callback(pager.stop)
-        alertmanager = Alertmanager(tmp_path, pager.url)
-        (recipe,) = (block.text for block in read_blocks(PAGE) if "[outputs.alertmanager]" in block.text)
-        settings = read_settings(PAGE) | tomllib.loads(recipe)
-        output = settings["outputs"]["alertmanager"]
-        output["url"] = alertmanager.url
-        output["repeat_s"] /= 60
-        broker = ReloadableBroker(tmp_path / "broker.toml", "--data", tmp_path / "data", **settings)
-        stack.callback(lambda: broker.running.kill())  # noqa: PLW0108 - a restart replaces `running`
+@pytest.fixture
+def pager():
+    server = WebhookServer().start()
+    yield server
+    server.stop()
 
-        with alertmanager.running():
-            post_temperature(broker, 45)
-            wait_until(lambda: list_notifications(pager, "cellar"))
-            broker.running.kill()
-            # A later alert without an end expires, which shows that `resolve_timeout` has passed.
-            httpx.post(alertmanager.url, json=[{"labels": {"sensor": "marker"}}], timeout=30).raise_for_status()
-            wait_until(lambda: "marker" not in alertmanager.list_sensors())
-            assert alertmanager.list_sensors() == ["cellar"]
-            broker.start()
-            wait_until(lambda: broker.health()["outputs"]["sent"])
 
-        with alertmanager.running():
-            wait_until(lambda: alertmanager.list_sensors() == ["cellar"])
-            assert "resolved" not in list_notifications(pager, "cellar")
-            post_temperature(broker, 20)
-            wait_until(lambda: "resolved" in list_notifications(pager, "cellar"))
-            assert alertmanager.list_sensors() == []
+@pytest.fixture
+def alertmanager(tmp_path, pager):
+    return Alertmanager(tmp_path, pager.url)
+
+
+@pytest.fixture
+def broker(alertmanager, tmp_path):
+    """A broker with the manual's recipe, whose minutes are seconds."""
+    (recipe,) = (block.text for block in read_blocks(PAGE) if "[outputs.alertmanager]" in block.text)
+    settings = read_settings(PAGE) | tomllib.loads(recipe.replace("PT6M", "PT6S"))
+    output = settings["outputs"]["alertmanager"]
+    output["url"] = alertmanager.url
+    output["repeat_s"] /= 60
+    settings["inputs"]["uploads"] = settings["inputs"]["posts"] | {"each": "$body", "time": "time"}
+    broker = ReloadableBroker(tmp_path / "broker.toml", "--data", tmp_path / "data", **settings)
+    yield broker
+    broker.running.kill()
+
+
+def test_each_short_alarm_of_an_upload_fires_and_is_resolved(broker, alertmanager, pager):
+    def count_alarms(status):
+        messages = [json.loads(request.body) for request in pager.came]
+        return len({message["commonLabels"]["alarm"] for message in messages if message["status"] == status})
+
+    with alertmanager.running():
+        for sensor in ("cellar", "roof"):
+            readings = [
+                {"id": sensor, "time": f"2024-05-01T0{hour}:00:00Z", "temperature": 20 if hour % 2 else 45}
+                for hour in range(10)
+            ]
+            httpx.post(f"{broker.http}/inputs/uploads", json=readings, timeout=30).raise_for_status()
+        wait_until(lambda: count_alarms("resolved") == 10)
+    assert count_alarms("firing") == 10
+
+
+def test_alarm_stays_open_over_restarts_of_both_programs_until_it_clears(broker, alertmanager, pager):
+    with alertmanager.running():
+        post_temperature(broker, 45)
+        wait_until(lambda: list_notifications(pager, "cellar"))
+        broker.running.kill()
+        # A later alert without an end expires, which shows that `resolve_timeout` has passed.
+        httpx.post(alertmanager.url, json=[{"labels": {"sensor": "marker"}}], timeout=30).raise_for_status()
+        wait_until(lambda: "marker" not in alertmanager.list_sensors())
+        assert alertmanager.list_sensors() == ["cellar"]
+        broker.start()
+        wait_until(lambda: broker.health()["outputs"]["sent"])
+
+    with alertmanager.running():
+        wait_until(lambda: alertmanager.list_sensors() == ["cellar"])
+        assert "resolved" not in list_notifications(pager, "cellar")
+        post_temperature(broker, 20)
+        wait_until(lambda: "resolved" in list_notifications(pager, "cellar"))
+        assert alertmanager.list_sensors() == []

@@ -18,6 +18,12 @@ from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.gates.connectors.events import list_placeholder_names
+from triplewire.gates.connectors.outputs.alarm_query import (
+    TriplePattern,
+    find_alarm_term,
+    list_selected_variables,
+    split_patterns,
+)
 from triplewire.spu.analysis.analysis import analyze_query
 
 
@@ -68,38 +74,30 @@ def _describe_unstable_rows(path: str, output: OutputConfig, select: tree.Select
     if select.is_aggregate and not select.has_group_by:  # a total, such as the number of open alarms
         return
     patterns = list(_list_required_patterns(select.where))
-    alarms = {object_ for _, predicate, object_ in patterns if predicate == str(OPEN_ALARM)}
+    alarms = {find_alarm_term(*pattern) for pattern in patterns} - {None}
     if not alarms:
         return
-    selected = tree.variables_in_scope(select)
-    selected.update(column.expression.name for column in select.columns if isinstance(column.expression, tree.Variable))
-    if not any(name in alarms and not name.startswith("_:") for name in selected):
+    if alarms.isdisjoint(list_selected_variables(select)):
         yield (
-            f"{path} does not select the alarm, so it can mistake a changed row for an all-clear, and retries no "
-            "rejected page; select the object of tw:openAlarm"
+            f"{path} does not select the alarm, so it can send a false all-clear and miss a short alarm, and retries "
+            "no rejected page; select the subject of tw:about, or the object of tw:openAlarm"
         )
     if not output.body_removed:
         return
     own_terms: set[tree.SubjectOrObject] = set()
     joined_terms: set[tree.SubjectOrObject] = set()
     for subject, predicate, object_ in patterns:
-        terms = own_terms if predicate.startswith(f"<{NAMESPACE}") else joined_terms
+        terms = own_terms if predicate is not None and predicate.text.startswith(f"<{NAMESPACE}") else joined_terms
         terms.update((subject, object_))
     for name in sorted(set(list_placeholder_names(f"{output.url} {output.body} {output.body_removed}"))):
         if name in joined_terms - own_terms:
-            yield f"{path} sends an all-clear if an open alarm loses its ?{name}; put that pattern into OPTIONAL"
+            yield f"{path} sends no page for an alarm that has no ?{name}; put that pattern into OPTIONAL"
 
 
-def _list_required_patterns(node: tree.TreeNode) -> Iterator[tuple[tree.SubjectOrObject, str, tree.SubjectOrObject]]:
-    """Yield the triple patterns outside OPTIONAL, negations and subqueries. A complex path has no predicate text."""
+def _list_required_patterns(node: tree.TreeNode) -> Iterator[TriplePattern]:
+    """Yield the triple patterns outside OPTIONAL, negations and subqueries."""
     if isinstance(node, tree.GroupGraphPattern | tree.NamedGraphPattern | tree.UnionPattern):
         for child in tree.children_of(node):
             yield from _list_required_patterns(child)
     elif isinstance(node, tree.TriplesBlock):
-        for triple in node.triple_patterns:
-            for subject, path, object_ in tree.split_sequence_path(triple, tree.unused_blank_nodes()):
-                match path:
-                    case tree.PredicatePath(tree.Constant(text=predicate)):
-                        yield subject, predicate, object_
-                    case _:
-                        yield subject, "", object_
+        yield from split_patterns(node)

@@ -6,8 +6,10 @@ is full, the subscription ends, and all changes until the queue has capacity aga
 An event that the receiver will never accept must not block the later ones. It is split if it is too large and
 has several rows, and set aside otherwise.
 
-With `repeat_s`, the present rows are queued again at intervals, but only when the queue is empty. The next interval
-starts when it is empty again, so repetitions never pile up.
+With `repeat_s`, the present rows are sent again at intervals, as *reminders*. Each is queued only when the queue is
+empty, so a change waits for at most one reminder. The next interval starts after the last one.
+
+An output whose query lists alarms also follows the alarms themselves (`state/alarm_ledger.py`).
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections import Counter, deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -28,10 +31,13 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.broker.sparql.prologue import Prologue
 from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
+from triplewire.gates.connectors.state.paged_alarms import assign_rows
 from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
+from .alarm_query import AlarmQuery
 from .sink import (
     EventDeliveryError,
     EventRejectedError,
@@ -49,6 +55,7 @@ _DELIVERY_POLL_INTERVAL_S = 0.01
 _FULL_DISK_RETRY_S = 0.5
 _SHARING_INTERVAL_S = 1.0  # bounds the time for which a replaced writer keeps sending
 _MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
+_MAX_ALARMS_PER_QUERY = 500
 
 
 class OutputConnector(InternalSubscription):
@@ -76,6 +83,8 @@ class OutputConnector(InternalSubscription):
         self._queue_has_room_signal.set()
         self._has_current_results = False
         self._repeat_at: float | None = None  # by the event loop's clock
+        self._rows_to_repeat: deque[str] = deque()
+        self._alarm_query: AlarmQuery | None = None
         self._backoff = Backoff()
         self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
         self._share_again_at = 0.0
@@ -93,6 +102,11 @@ class OutputConnector(InternalSubscription):
         problems = [self._delivery_error, self.last_error]
         if count := self._undelivered_events.unpaged_alarm_count:
             problems.append(f"{count:,} of the open alarms did not reach the receiver; correct the cause, and reload")
+        if count := self._undelivered_events.held_alarm_count:
+            problems.append(
+                f"{count:,} of the open alarms no longer have a row in the query's results; "
+                "their all-clears wait until they end"
+            )
         return {
             "sent": self.sent_event_count,
             "waiting": self._undelivered_events.event_count,
@@ -137,9 +151,18 @@ class OutputConnector(InternalSubscription):
         self._has_current_results = False  # until the next subscription has stored its initial results
         await self._queue_has_room_signal.wait()
 
+    async def prepare_query(self, query: Query) -> Query:
+        """Add the ledger to a query that lists alarms."""
+        sparql = self._scheduler.sparql_config
+        self._alarm_query = AlarmQuery.recognize(query, Prologue.get_cached(sparql.base_iri, sparql.prefixes))
+        if self._alarm_query is None:
+            return query
+        start_time = await self._run_on_queue_file_thread(self._undelivered_events.resume_ledger)
+        return self._alarm_query.add_ledger(start_time)
+
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Store notifications in the queue, and raise Overloaded if the queue is full afterwards."""
-        await self._enqueue_when_there_is_space([notification for notification, _ in notifications])
+        await self._enqueue([notification for notification, _ in notifications])
         self._has_current_results = True
         self._events_queued_signal.set()
         if self._undelivered_events.is_full:
@@ -149,20 +172,37 @@ class OutputConnector(InternalSubscription):
                 "them are sent"
             )
 
-    async def _enqueue_when_there_is_space(self, notifications: list[Notification]) -> None:
-        """Store notifications in the queue. On a full disk, retry while the subscription buffers later ones.
+    async def _enqueue(self, notifications: list[Notification]) -> None:
+        queue, query = self._undelivered_events, self._alarm_query
+        if query is None:
+            changes = await self._run_on_queue_file_thread(
+                lambda: [QueryResultsChange.from_notification(notification) for notification in notifications]
+            )
+            missed_rows = {}
+        else:
+            changes = await self._run_on_queue_file_thread(lambda: [query.read_change(each) for each in notifications])
+            missed_alarms = await self._run_on_queue_file_thread(lambda: queue.find_missed_alarms(changes))
+            missed_rows = await self._fetch_missed_rows(query, missed_alarms)
+        await self._write_when_there_is_space(lambda: queue.enqueue_result_changes(changes, missed_rows))
+
+    async def _fetch_missed_rows(self, query: AlarmQuery, alarms: list[str]) -> dict[str, Counter[str]]:
+        """Return the rows that some ended alarms would have if they were open. Alarms without any are left out."""
+        rows_by_alarm: dict[str, Counter[str]] = {}
+        for start in range(0, len(alarms), _MAX_ALARMS_PER_QUERY):
+            some_alarms = alarms[start : start + _MAX_ALARMS_PER_QUERY]
+            results = await self.fetch_results(query.reopen(some_alarms))
+            rows_by_alarm |= assign_rows(QueryResultsChange.from_notification(results).added, some_alarms)
+        return rows_by_alarm
+
+    async def _write_when_there_is_space(self, write: Callable[[], None]) -> None:
+        """Write to the queue. On a full disk, retry while the subscription buffers later notifications.
 
         Ending the subscription instead would lose the first updates after the disk has space again, such as the
         backlog of an input that raises an alarm and clears it.
         """
-
-        def enqueue() -> None:
-            changes = [QueryResultsChange.from_notification(notification) for notification in notifications]
-            self._undelivered_events.enqueue_result_changes(changes)
-
         while True:
             try:
-                await self._run_on_queue_file_thread(enqueue)
+                await self._run_on_queue_file_thread(write)
             except StoreError as error:
                 if not is_out_of_space(error):
                     raise
@@ -195,16 +235,20 @@ class OutputConnector(InternalSubscription):
                 await asyncio.sleep(wait_s)
 
     async def _wait_for_events_or_repeat(self) -> None:
-        """Queue the present rows again if that is due. Otherwise wait until it is, or until there are new events."""
+        """Queue one reminder if that is due. Otherwise wait until it is, or until there are new events."""
         repeat_s = self._undelivered_events.config.repeat_s
         if not repeat_s or not self._has_current_results or self.last_error:
             await self._events_queued_signal.wait()
+            return
+        if self._rows_to_repeat:
+            row = self._rows_to_repeat.popleft()
+            await self._run_on_queue_file_thread(lambda: self._undelivered_events.enqueue_reminder(row))
             return
         now = asyncio.get_running_loop().time()
         if self._repeat_at is None:
             self._repeat_at = now + repeat_s
         if now >= self._repeat_at:
-            await self._run_on_queue_file_thread(self._undelivered_events.enqueue_repetition)
+            self._rows_to_repeat.extend(await self._run_on_queue_file_thread(self._undelivered_events.list_rows))
             self._repeat_at = None
             return
         with contextlib.suppress(TimeoutError):

@@ -25,7 +25,8 @@ from triplewire.gates.connectors.events import (
     total_body_bytes,
 )
 
-from .paged_alarms import PAGED_ALARMS_SCHEMA, PagedAlarms
+from .alarm_ledger import ALARM_LEDGER_SCHEMA, AlarmLedger
+from .paged_alarms import PAGED_ALARMS_SCHEMA, PagedAlarms, split_by_direction
 from .state_file import ConnectorStateFile
 
 _SQLITE_SCHEMA = """
@@ -58,6 +59,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
     Attributes:
         unpaged_alarm_count: The number of alarms in the results whose `body` was set aside, and not delivered since.
         retry_count: The number of set-aside messages about alarms that are kept for the next subscription.
+        held_alarm_count: The number of open alarms that have lost their rows, and whose all-clear waits for their end.
     """
 
     def __init__(
@@ -74,7 +76,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
-        super().__init__(path, _SQLITE_SCHEMA + PAGED_ALARMS_SCHEMA, session)
+        super().__init__(path, _SQLITE_SCHEMA + PAGED_ALARMS_SCHEMA + ALARM_LEDGER_SCHEMA, session)
         self.configure(config, template_variables)
         self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._event_id_prefix = uuid.uuid4().hex[:12]
@@ -103,7 +105,9 @@ class UndeliveredEventQueue(ConnectorStateFile):
         self._has_body = bool(config.body or config.body_removed)
         self._uses_templates = self._has_body or bool(template_variables)
         self._alarms = PagedAlarms(self._database, config)
-        self.unpaged_alarm_count = self.retry_count = 0
+        self._ledger = AlarmLedger(self._database, self._alarms)
+        self._has_ledger = False
+        self.unpaged_alarm_count = self.retry_count = self.held_alarm_count = 0
         self._count_rejections()
 
     @property
@@ -116,36 +120,70 @@ class UndeliveredEventQueue(ConnectorStateFile):
         """Whether the undelivered events take at most half of the limit `waiting_bytes`."""
         return self.queued_bytes <= self.config.waiting_bytes // 2
 
-    def enqueue_result_changes(self, changes: Sequence[QueryResultsChange]) -> None:
+    def resume_ledger(self) -> float:
+        """Expect changes with `alarm_states`, and return the time since which those must include the ended alarms.
+
+        Raises:
+            StoreError: The file cannot be written.
+        """
+        with self._transaction("FULL"):
+            start_time = self._ledger.resume(self._last_event_sequence_number)
+        self._has_ledger = True
+        return start_time
+
+    def find_missed_alarms(self, changes: Sequence[QueryResultsChange]) -> list[str]:
+        """Return the alarms for which `enqueue_result_changes` needs `missed_rows`, in the order of their ends.
+
+        Raises:
+            StoreError: The file cannot be read.
+        """
+        with self._translate_sqlite_errors():
+            return self._ledger.find_missed_alarms(changes)
+
+    def enqueue_result_changes(
+        self, changes: Sequence[QueryResultsChange], missed_rows: Mapping[str, Counter[str]] | None = None
+    ) -> None:
         """Convert changes in a query's results to events, and append them to the queue in order.
 
         The complete results of a new subscription are first reduced to their difference from the stored results.
-        With a body template, the rows of alarms follow the rules in `paged_alarms.py`.
+        With a body template, the rows of alarms follow the rules in `paged_alarms.py`. `missed_rows` has the rows that
+        each missed alarm had while it was open (`alarm_ledger.py`).
 
         Raises:
             RequestError: The results lack a variable of the key or of a template.
             StoreError: The file cannot be written. No change is queued in that case.
         """
         variables = self.result_variables
+        missed_rows = dict(missed_rows or {})
         with self._appending_events() as events:
             for change in changes:
                 self._check_required_query_variables(change)
                 is_first = self._last_event_sequence_number + len(events) < 0
+                if change.alarm_states is not None:
+                    self._ledger.record_states(change, change.alarm_states)
                 deltas = self._store_change(change, variables, is_first=is_first)
                 if self._has_body:
                     deltas = [part for delta in deltas for part in self._alarms.withhold_all_clears(delta)]
-                self._add_events(events, deltas)
+                self._add_events(events, self._insert_missed_alarms(change, deltas, missed_rows))
                 if self._has_body and change.is_initial_results:
                     self._add_events(events, self._alarms.list_retries(change.vars, chain(self._read_events(), events)))
                 variables = change.vars
             self._database.execute("UPDATE output SET vars = ?", (json.dumps(variables),))
+            held_alarm_count = self._ledger.count_held_alarms()
         self.result_variables = variables
+        self.held_alarm_count = held_alarm_count
         self._count_rejections()
 
-    def enqueue_repetition(self) -> None:
-        """Append all rows of the stored results to the queue again. Raise `StoreError` if the file fails."""
+    def list_rows(self) -> list[str]:
+        """Return the rows of the stored results. Raise `StoreError` if the file cannot be read."""
+        with self._translate_sqlite_errors():
+            return list(self._read_results().elements())
+
+    def enqueue_reminder(self, row: str) -> None:
+        """Append a row to the queue again, if the stored results still have it. Raise `StoreError` on a failure."""
         with self._appending_events() as events:
-            self._add_events(events, [QueryResultsChange(self.result_variables, self._read_results(), Counter())])
+            if self._database.execute("SELECT 1 FROM answer WHERE row = ?", (row,)).fetchall():
+                self._add_events(events, [QueryResultsChange(self.result_variables, Counter([row]), Counter())])
 
     def peek(self, max_events: int) -> list[OutputEvent]:
         """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
@@ -258,6 +296,8 @@ class UndeliveredEventQueue(ConnectorStateFile):
                 self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
                 last_sequence = self._last_event_sequence_number + len(events)
                 self._database.execute("UPDATE output SET sequence = ?", (last_sequence,))
+                if self._has_ledger:
+                    self._ledger.record_sequence(last_sequence)
         except BaseException:
             self._alarms.clear_cache()
             raise
@@ -280,6 +320,23 @@ class UndeliveredEventQueue(ConnectorStateFile):
                         body=part.encode_body(change.vars, self.subscription_id, sequence),
                     )
                 )
+
+    def _insert_missed_alarms(
+        self, change: QueryResultsChange, deltas: list[QueryResultsChange], missed_rows: dict[str, Counter[str]]
+    ) -> list[QueryResultsChange]:
+        """Add the missed alarms that end with `change` to its `deltas`, and take them out of `missed_rows`."""
+        states = change.alarm_states or {}
+        missed: list[QueryResultsChange] = []
+        for alarm in list(missed_rows):
+            if (state := states.get(alarm)) is not None and state.cleared_at is not None:
+                rows = missed_rows.pop(alarm)
+                missed += reversed(split_by_direction(change.vars, rows, rows))
+        if not (missed and self._uses_templates):
+            return missed + deltas
+        # A receiver may know an alarm only by its sensor, so it must get the sensor's alarms one after another.
+        pairs = [split_by_direction(delta.vars, delta.removed, delta.added) for delta in deltas]
+        parts = [*(removal for removal, _ in pairs), *missed, *(addition for _, addition in pairs)]
+        return [part for part in parts if part]
 
     def _read_events(self) -> Iterator[OutputEvent]:
         for row in self._database.execute("SELECT * FROM events"):
@@ -327,14 +384,19 @@ class UndeliveredEventQueue(ConnectorStateFile):
 
         The complete results of a new subscription are reduced to their difference from the stored results.
         """
+        holds_rows = bool(self.config.body_removed) and change.alarm_states is not None
         if change.is_initial_results:
             self._alarms.clear_cache()
+            self._ledger.forget_held_alarms()
             stored_rows = self._read_results()
+            if holds_rows:
+                stored_rows -= self._ledger.hold_stored_rows(stored_rows, change.added)
             if stored_rows and previous_variables != change.vars:
-                self._database.execute("DELETE FROM answer")
-                self._update_stored_query_results(change)
+                self._update_stored_query_results(QueryResultsChange(change.vars, change.added, stored_rows))
                 return self._compare_with_previous_query(previous_variables, stored_rows, change)
             change = QueryResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
+        elif holds_rows:
+            change = self._ledger.hold_rows(change)
         self._update_stored_query_results(change)
         return [change] if change or is_first else []
 

@@ -4,8 +4,9 @@ The receiver takes `body` for a *page*, and `body_removed` for an *all-clear*. A
 contains. Rows without an alarm pass through unchanged.
 
 An alarm can lose a row and stay open, as when a name is corrected. So a removed row is sent only when its alarm has no
-row left. An earlier row may have gone to another *recipient*, which the values in `url` and `key` determine. The table
-`withheld` keeps the last removed row of each recipient, so that each gets an all-clear in the end.
+row left, and `alarm_ledger.py` keeps that row until the alarm ends. An earlier row may have gone to another
+*recipient*, which the values in `url` and `key` determine. The table `withheld` keeps the last removed row of each
+recipient, so that each gets an all-clear in the end.
 
 The table `rejected` has the rows whose last message was set aside. Each new subscription sends them again, since the
 output or its receiver may have been corrected.
@@ -50,9 +51,15 @@ class PagedAlarms:
         """Read the stored results again at the next use, because they were replaced or rolled back."""
         self._rows_by_alarm = None
 
+    def read_rows(self, alarm: str) -> Counter[str]:
+        """Return the rows of an alarm in the stored results."""
+        query = "SELECT count FROM answer WHERE row = ?"
+        rows = sorted(self._load_rows().get(alarm, ()))
+        return Counter({row: self._database.execute(query, (row,)).fetchone()[0] for row in rows})
+
     def withhold_all_clears(self, change: QueryResultsChange) -> list[QueryResultsChange]:
         """Return the changes to send in place of `change`, which the stored results must already include."""
-        changed_rows = _group_by_alarm([*change.removed, *change.added])
+        changed_rows = group_by_alarm([*change.removed, *change.added])
         if not changed_rows:
             return [change]
         removed = change.removed.copy()
@@ -72,7 +79,7 @@ class PagedAlarms:
                 removed.update(row for recipient, row in withheld.items() if recipient not in latest)
                 self._database.execute("DELETE FROM rejected WHERE alarm = ? AND is_page", (alarm,))
         # Whatever their keys are, the all-clear of a sensor's old alarm must precede the page of its new one.
-        return _split_by_direction(change.vars, removed, change.added)
+        return split_by_direction(change.vars, removed, change.added)
 
     def list_retries(self, variables: tuple[str, ...], queued: Iterable[OutputEvent]) -> list[QueryResultsChange]:
         """Return the rejected messages that still hold for a new subscription, unless they are already `queued`."""
@@ -96,12 +103,12 @@ class PagedAlarms:
             change = event.parse_change()
             for row in (*change.removed, *change.added):
                 del pages[row], all_clears[row]
-        return _split_by_direction(variables, all_clears, pages)
+        return split_by_direction(variables, all_clears, pages)
 
     def record_rejection(self, event: OutputEvent) -> None:
         """Keep the row of a set-aside event for a retry, unless its alarm has since left or rejoined the results."""
         change = event.parse_change()
-        for alarm, rows in _group_by_alarm([*change.removed, *change.added]).items():
+        for alarm, rows in group_by_alarm([*change.removed, *change.added]).items():
             is_page = alarm in self._load_rows()
             for row in rows.intersection(change.added if is_page else change.removed):
                 self._database.execute(
@@ -113,7 +120,7 @@ class PagedAlarms:
     def record_delivery(self, event: OutputEvent) -> None:
         """Forget the rejected messages that a delivered event replaces."""
         change = event.parse_change()
-        for alarm, rows in _group_by_alarm([*change.removed, *change.added]).items():
+        for alarm, rows in group_by_alarm([*change.removed, *change.added]).items():
             present_rows = self._load_rows().get(alarm, ())
             for (row,) in self._database.execute("SELECT row FROM rejected WHERE alarm = ?", (alarm,)).fetchall():
                 if row in rows or (change.added and row not in present_rows):
@@ -127,7 +134,7 @@ class PagedAlarms:
 
     def _load_rows(self) -> dict[str, set[str]]:
         if self._rows_by_alarm is None:
-            self._rows_by_alarm = _group_by_alarm(row for (row,) in self._database.execute("SELECT row FROM answer"))
+            self._rows_by_alarm = group_by_alarm(row for (row,) in self._database.execute("SELECT row FROM answer"))
         return self._rows_by_alarm
 
     def _update_cache(self, alarm: str, changed_rows: set[str]) -> None:
@@ -172,7 +179,21 @@ class PagedAlarms:
         return frozenset(term["value"] for term in terms if term and term["type"] == "uri")
 
 
-def _group_by_alarm(rows: Iterable[str]) -> dict[str, set[str]]:
+def list_alarms(rows: Iterable[str]) -> set[str]:
+    """Return the IRIs of the alarms in some rows."""
+    return {alarm for row in rows for alarm in _ALARM_PATTERN.findall(row)}
+
+
+def assign_rows(rows: Counter[str], alarms: Sequence[str]) -> dict[str, Counter[str]]:
+    """Return the rows of those `alarms` that have any, in the same order. A row goes to only one of its alarms."""
+    rows_by_alarm: dict[str, Counter[str]] = {alarm: Counter() for alarm in alarms}
+    for row, count in rows.items():
+        if owners := [alarm for alarm in _ALARM_PATTERN.findall(row) if alarm in rows_by_alarm]:
+            rows_by_alarm[owners[0]][row] = count
+    return {alarm: own_rows for alarm, own_rows in rows_by_alarm.items() if own_rows}
+
+
+def group_by_alarm(rows: Iterable[str]) -> dict[str, set[str]]:
     """Group the rows that have an alarm by its IRI. Rows with several alarms are grouped by all of them."""
     groups = defaultdict(set)
     for row in rows:
@@ -181,7 +202,8 @@ def _group_by_alarm(rows: Iterable[str]) -> dict[str, set[str]]:
     return dict(groups)
 
 
-def _split_by_direction(
+def split_by_direction(
     variables: tuple[str, ...], removed: Counter[str], added: Counter[str]
 ) -> list[QueryResultsChange]:
+    """Return the removal of some rows, and then the addition of others."""
     return [QueryResultsChange(variables, Counter(), removed), QueryResultsChange(variables, added, Counter())]

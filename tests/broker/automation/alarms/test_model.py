@@ -1,6 +1,7 @@
 """The alarms of a broker equal those of a plain model, over random readings, limits, backlogs, kills and reloads.
 
-A pager never gets the all-clear of an open alarm, and in the end knows exactly the open ones.
+A pager never gets the all-clear of an open alarm, nor a reminder of one that it knows to have ended. In the end, it has
+heard of all alarms, and knows exactly the open ones.
 
 After a kill, no further write of the core reaches the journal, and a new core opens that journal.
 `tests/broker/server/test_alarms.py` kills real processes.
@@ -20,13 +21,18 @@ from unittest import mock
 
 import pytest
 from support.alarms import TW, AlarmBroker, format_reading, in_any_graph
-from support.clocked import SECOND, START, time_literal
+from support.clocked import PROLOGUE, SECOND, START, time_literal
 from support.examples import slow_after
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import StoreError
+from triplewire.broker.model import Query, UnsubscribeRequest
+from triplewire.broker.sparql.prologue import Prologue
 from triplewire.gates.connectors.events import QueryResultsChange
+from triplewire.gates.connectors.outputs.alarm_query import AlarmQuery
+from triplewire.gates.connectors.state import alarm_ledger
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
+from triplewire.gates.connectors.state.paged_alarms import assign_rows
 
 ROOMS_BY_SENSOR = {"a": "attic", "b": "attic", "c": "cellar"}
 TEXT = '"broken"'
@@ -38,7 +44,13 @@ QUERIES = {
     "silent": "SELECT * { ?key :t ?t ; :at ?at }",
 }
 OPEN_PATTERN = in_any_graph("?key tw:openAlarm ?alarm OPTIONAL { ?alarm tw:seenAt ?seenAt }")
-PAGER_QUERY = f"{TW} SELECT * {{ {OPEN_PATTERN} OPTIONAL {{ ?key :name ?name }} OPTIONAL {{ ?key :t ?t }} }}"
+UNCLEARED_PATTERN = in_any_graph("?alarm tw:about ?key FILTER NOT EXISTS { ?alarm tw:clearedAt ?clearedAt }")
+# The first two find an alarm through its sensor, and the second also needs a room for each sensor.
+PAGER_PATTERNS = [
+    f"{OPEN_PATTERN} OPTIONAL {{ ?key :name ?name }} OPTIONAL {{ ?key :t ?t }}",
+    f"{OPEN_PATTERN} {{ ?key :in ?name }} UNION {{ ?sensor :in ?key }}",
+    f"{UNCLEARED_PATTERN} OPTIONAL {{ ?key :name ?name }}",
+]
 
 
 class Rule(NamedTuple):
@@ -79,6 +91,7 @@ class Model:
         self.now_s = 0
         self.rules = {}
         self.readings = {}
+        self.rooms = dict(ROOMS_BY_SENSOR)
         self.limits = {sensor: [30] for sensor in ROOMS_BY_SENSOR}
         self.pending = {}
         self.open = {}
@@ -86,7 +99,7 @@ class Model:
 
     def list_rows(self, name, key):
         if name == "mean":
-            readings = [reading for sensor, reading in self.readings.items() if ROOMS_BY_SENSOR[sensor] == key]
+            readings = [reading for sensor, reading in self.readings.items() if self.rooms.get(sensor) == key]
             if not readings:
                 return []
             values, times = zip(*readings, strict=True)
@@ -143,35 +156,61 @@ class Model:
 
 
 class Pager:
-    """The queue of a real output, and the alarms that its receiver takes for open."""
+    """The queue of a real output, and the alarms that its receiver takes for open, or for ended."""
 
-    def __init__(self, path):
+    def __init__(self, path, pattern):
         self.path = path
-        self.queue = None
-        self.alarms = set()
+        self.query = AlarmQuery.recognize(Query(f"{PROLOGUE} {TW} SELECT * {{ {pattern} }}"), Prologue())
+        self.queue = self.broker = None
+        self.alarms, self.ended, self.attempted = set(), set(), set()
+        self.rows_to_repeat = []
 
     def start(self, broker):
+        """Subscribe again. The notifications that were not stored are lost."""
         if self.queue is not None:
             self.queue.close()
+        if self.broker is broker:
+            self.unsubscribe(self.subscription)
+        self.broker = broker
         self.queue = UndeliveredEventQueue(self.path, OutputConfig(body="$alarm $name", body_removed="$alarm"))
-        subscription = broker.subscribe(PAGER_QUERY)
-        self.notifications = subscription.notifications
-        self.notifications.append(subscription.first)
+        self.subscription = broker.subscribe(self.query.add_ledger(self.queue.resume_ledger()).sparql)
+        self.notifications = self.subscription.notifications
+        self.notifications.append(self.subscription.first)
+
+    def unsubscribe(self, subscription):
+        self.broker.core.execute_request(UnsubscribeRequest(subscription.first.spuid, 1))
+
+    def store(self):
+        changes = list(map(self.query.read_change, self.notifications))
+        self.notifications.clear()
+        missed_rows = {}
+        if missed := self.queue.find_missed_alarms(changes):
+            reopened = self.broker.subscribe(self.query.reopen(missed).sparql)
+            missed_rows = assign_rows(QueryResultsChange.from_notification(reopened.first).added, missed)
+            self.unsubscribe(reopened)
+        self.queue.enqueue_result_changes(changes, missed_rows)
+
+    def remind(self):
+        self.rows_to_repeat = self.rows_to_repeat or self.queue.list_rows()
+        if self.rows_to_repeat:
+            self.queue.enqueue_reminder(self.rows_to_repeat.pop())
 
     def deliver(self, open_alarms, is_rejected):
-        self.queue.enqueue_result_changes(list(map(QueryResultsChange.from_notification, self.notifications)))
-        self.notifications.clear()
+        self.store()
         while events := self.queue.peek(1):
             _, removed, added = events[0].parse_added_and_removed_rows()
-            all_clears = {row["alarm"]["value"] for row in removed}
+            all_clears, pages = ({row["alarm"]["value"] for row in rows} for rows in (removed, added))
             assert all_clears.isdisjoint(open_alarms)
+            assert pages.isdisjoint(self.ended)
+            self.attempted |= pages
             if is_rejected():
                 self.queue.move_to_dead_letter_file(events[0], "status 400")
                 continue
-            self.alarms -= all_clears
-            self.alarms |= {row["alarm"]["value"] for row in added}
+            self.alarms = self.alarms - all_clears | pages
+            self.ended |= all_clears
             self.queue.remove_delivered(events)
-        assert len(open_alarms - self.alarms) <= self.queue.unpaged_alarm_count  # which /health reports
+        unpaged = (open_alarms & self.attempted) - self.alarms
+        assert len(unpaged) <= self.queue.unpaged_alarm_count  # which /health reports
 
 
 class Scenario:
@@ -180,11 +219,24 @@ class Scenario:
         self.model = Model()
         self.model.rules = {name: self.draw_rule(name) for name in QUERIES}
         self.directory = directory / "data"
-        self.pager = Pager(directory / "pager.sqlite")
+        self.pagers = [Pager(directory / f"{number}.sqlite", each) for number, each in enumerate(PAGER_PATTERNS)]
+        self.lag_step_count = 0
         self.last_times_s = defaultdict(int)
+
+    def run(self, weights):
         self.start()
         triples = " ".join(f":{sensor} :in :{room} ; :limit 30 ." for sensor, room in ROOMS_BY_SENSOR.items())
         self.send(f"INSERT DATA {{ {triples} }}")
+        try:
+            for step in self.rng.choices(list(weights), list(weights.values()), k=80):
+                step()
+            for sensor in ROOMS_BY_SENSOR:
+                self.replace_sensor(sensor)
+            self.correct_pagers()
+        finally:
+            for pager in self.pagers:
+                pager.queue.close()
+            self.broker.store.close()
 
     def draw_rule(self, name):
         rng = self.rng
@@ -198,7 +250,8 @@ class Scenario:
         now = START + self.model.now_s * SECOND
         store = {"data": str(self.directory)}
         self.broker = AlarmBroker(now, alarms=self.build_settings(), store=store, journal={"fsync": "never"})
-        self.pager.start(self.broker)
+        for pager in self.pagers:
+            pager.start(self.broker)
 
     @contextlib.contextmanager
     def perhaps_killed(self, safe_write_count):
@@ -213,16 +266,34 @@ class Scenario:
             self.start()
         self.model.settle()
         self.check()
-        self.pager.deliver(self.read_open_alarms(), lambda: self.rng.random() < 0.3)
+        if self.lag_step_count:
+            self.lag_step_count -= 1
+            return
+        open_alarms = self.read_alarms(UNCLEARED_PATTERN)
+        for pager in self.pagers:
+            pager.deliver(open_alarms, lambda: self.rng.random() < 0.3)
+            if self.rng.random() < 0.3:
+                pager.remind()
+                pager.deliver(open_alarms, lambda: False)
 
-    def read_open_alarms(self):
-        return set(self.broker.select(f"{TW} SELECT ?alarm {{ {OPEN_PATTERN} }}"))
+    def read_alarms(self, pattern):
+        return set(self.broker.select(f"{TW} SELECT ?alarm {{ {pattern} }}"))
 
-    def correct_pager(self):
-        open_alarms = self.read_open_alarms()
-        self.pager.start(self.broker)
-        self.pager.deliver(open_alarms, lambda: False)
-        assert (self.pager.alarms, self.pager.queue.unpaged_alarm_count) == (open_alarms, 0)
+    def let_pagers_lag(self):
+        """Store no notifications for a while, so that a kill or a reload loses whole alarms."""
+        self.lag_step_count = self.rng.randrange(20)
+
+    def correct_pagers(self):
+        open_alarms = self.read_alarms(UNCLEARED_PATTERN)
+        for pager, pattern in zip(self.pagers, PAGER_PATTERNS, strict=True):
+            pager.start(self.broker)
+            pager.deliver(open_alarms, lambda: False)
+            without_row = open_alarms - self.read_alarms(pattern)
+            assert pager.alarms - without_row == open_alarms - without_row
+            assert pager.queue.held_alarm_count == len(pager.alarms & without_row)
+            assert pager.queue.unpaged_alarm_count == 0
+        for pager in self.pagers[::2]:
+            assert pager.attempted == self.read_alarms(in_any_graph("?alarm tw:about ?key"))
 
     def send(self, update):
         print(update)
@@ -259,6 +330,23 @@ class Scenario:
         sensor = self.rng.choice("abc")
         triples = " ".join(f':{sensor} :name "{name}" .' for name in self.rng.sample("xyz", self.rng.randrange(3)))
         self.send(f"DELETE WHERE {{ :{sensor} :name ?name }} ; INSERT DATA {{ {triples} }}")
+
+    def replace_sensor(self, sensor=None):
+        """Save all triples of a sensor again, as a form or an import does."""
+        sensor = sensor or self.rng.choice("abc")
+        room = self.model.rooms[sensor] = ROOMS_BY_SENSOR[sensor]
+        properties = [f":in :{room}", *(f":limit {limit}" for limit in self.model.limits[sensor])]
+        if sensor in self.model.readings:
+            value, time_s = self.model.readings[sensor]
+            properties.append(f":t {value} ; :at {time_literal(time_s)}")
+        self.send(f"DELETE WHERE {{ :{sensor} ?p ?o }} ; INSERT DATA {{ :{sensor} {' ; '.join(properties)} }}")
+
+    def delete_sensor(self):
+        sensor = self.rng.choice("abc")
+        self.model.rooms.pop(sensor, None)
+        self.model.readings.pop(sensor, None)
+        self.model.limits[sensor] = []
+        self.send(f"DELETE WHERE {{ :{sensor} ?p ?o }}")
 
     def delete_reading(self):
         sensor = self.rng.choice("abc")
@@ -330,13 +418,11 @@ def test_alarms_equal_those_of_the_model(seed, tmp_path):
         scenario.acknowledge: 3,
         scenario.reload: 2,
         scenario.change_names: 2,
-        scenario.correct_pager: 1,
+        scenario.replace_sensor: 3,
+        scenario.delete_sensor: 1,
+        scenario.let_pagers_lag: 1,
+        scenario.correct_pagers: 2,
     }
-    try:
-        for step in scenario.rng.choices(list(weights), list(weights.values()), k=80):
-            step()
-        scenario.correct_pager()
-    finally:
-        scenario.pager.queue.close()
-        scenario.broker.store.close()
+    with mock.patch.object(alarm_ledger, "time", mock.Mock(time=lambda: START / SECOND + scenario.model.now_s)):
+        scenario.run(weights)
     assert scenario.model.alarms

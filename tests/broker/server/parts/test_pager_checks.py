@@ -32,6 +32,8 @@ def list_warnings(*pagers, graphs=("",), **sparql):
     [
         (f"SELECT ?s {{ {OPEN} }}", "tw:openAlarm"),
         ("SELECT * { ?s tw:openAlarm [] }", "tw:openAlarm"),
+        ("SELECT ?s { ?a tw:about ?s FILTER NOT EXISTS { ?a tw:clearedAt ?at } }", "tw:about"),
+        ("SELECT * { ?a tw:about/:name ?s FILTER NOT EXISTS { ?a tw:clearedAt ?at } }", "OPTIONAL"),
         ("SELECT * { ?s tw:openAlarm/tw:rule ?rule }", "tw:openAlarm"),
         (f"SELECT ?s (STR(?a) AS ?id) {{ {OPEN} }}", "tw:openAlarm"),
         ("SELECT * { ?key tw:openAlarm ?a ; :in/:name ?s }", "OPTIONAL"),

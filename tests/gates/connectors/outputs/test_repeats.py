@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 from support.waiting import until
 
@@ -46,3 +48,22 @@ async def test_outdated_rows_are_not_repeated_while_changes_are_coalesced(engine
         receiver.answer = lambda _: 200
         await until(lambda: len(receiver.came) >= 4)
     assert list_bodies(receiver)[:4] == ["+1", "-1", "+2", "+2"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+async def test_change_overtakes_the_reminders_and_ends_those_of_its_rows(engine, receiver, output):
+    row_count = 600
+    is_released = threading.Event()
+    receiver.answer = lambda number: 200 if number < row_count or is_released.wait(30) else 503
+    values = ", ".join(map(str, range(row_count)))
+    await engine.scheduler.submit(Update(f"INSERT DATA {{ <urn:a> <urn:v> {values} }}"))
+    async with output(repeat_s=0.01) as health:
+        await until(lambda: receiver.tries > row_count)  # the receiver is slow to accept the first reminder
+        await engine.scheduler.submit(
+            Update("DELETE DATA { <urn:a> <urn:v> 1 } ; INSERT DATA { <urn:a> <urn:v> 1000 }")
+        )
+        await until(lambda: health()["waiting"] >= 3)
+        is_released.set()
+        await until(lambda: list_bodies(receiver).count("+10") == 2)
+    assert list_bodies(receiver)[row_count : row_count + 4] == ["+0", "-1", "+1000", "+10"]
