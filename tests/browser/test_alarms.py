@@ -106,6 +106,15 @@ def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
         expect(page.locator(".resource-alarms")).to_be_hidden()
 
 
+def test_alarm_from_late_readings_is_marked(site, browser, axe):
+    late = describe_alarm("Attic", 50, is_open=False) + " . <urn:triplewire:alarms:too_warm:50> tw:late true"
+    insert_alarms(site, [late, describe_alarm("Hall", 40, is_open=False)])
+    with open_page(browser, site.http, "alarms") as page:
+        expect(alarm_rows(page)).to_have_count(2)
+        expect(alarm_rows(page).filter(has=page.get_by_text("late", exact=True))).to_contain_text(["Attic"])
+        audit_on_desktop_and_phone(page, axe, "alarms-late")
+
+
 def test_one_button_acknowledges_the_filtered_alarms_but_ends_none_unasked(site, browser):
     rooms = " ".join(f':r{number} <urn:t> 30 ; rdfs:label "Wing {number % 3}" .' for number in range(12))
     post_update(site, f"INSERT DATA {{ {rooms} }}")

@@ -11,11 +11,11 @@ const inOwnGraph = pattern => `{ GRAPH ?graph { ${pattern} ${HOME} } } UNION { $
 const DETAILS = `?alarm tw:rule ?rule ; tw:about ?about ; tw:since ?since
       OPTIONAL { ?alarm tw:value ?value } OPTIONAL { ?alarm tw:seenAt ?seenAt } OPTIONAL { ?alarm tw:seenBy ?seenBy }
       OPTIONAL { ?alarm tw:unit ?unit } OPTIONAL { ?alarm tw:endedAt ?endedAt }
-      OPTIONAL { ?alarm tw:missingSince ?missingSince }`;
+      OPTIONAL { ?alarm tw:missingSince ?missingSince } OPTIONAL { ?alarm tw:late ?late }`;
 
 /** The alarms whose sensor is missing, the other open ones, and the most recently cleared ones, each newest first. */
 export const ALARMS_QUERY = `PREFIX tw: <urn:triplewire:>
-SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?unit ?missingSince ?endedAt ?clearedAt ?seenAt ?seenBy {
+SELECT ?alarm ?graph ?about ?state ?rule ?since ?value ?unit ?missingSince ?endedAt ?clearedAt ?seenAt ?seenBy ?late {
   {
     ${inOwnGraph(`?about tw:openAlarm ?alarm . ${DETAILS}`)}
     BIND(IF(BOUND(?missingSince), "Sensor missing", "Open") AS ?state)
@@ -33,6 +33,12 @@ export const buildOpenAlarmsQuery = iri => `PREFIX tw: <urn:triplewire:>
 SELECT ?alarm ?rule ?since ?value ?unit ?seenAt ?missingSince {
   ${inOwnGraph(`<${iri}> tw:openAlarm ?alarm . ${DETAILS}`)}
 } ORDER BY DESC(?since) ?alarm`;
+
+/** The open alarms about all resources, in no order. */
+export const OPEN_ALARMS_QUERY = `PREFIX tw: <urn:triplewire:>
+SELECT ?about ?alarm ?rule ?since {
+  ${inOwnGraph("?about tw:openAlarm ?alarm . ?alarm tw:rule ?rule ; tw:since ?since")}
+}`;
 
 export const OPEN_COUNT_QUERY = `PREFIX tw: <urn:triplewire:>
 SELECT (COUNT(*) AS ?count) { ${inOwnGraph("?about tw:openAlarm ?alarm . ?alarm tw:rule ?rule")} }`;

@@ -8,8 +8,9 @@ import { setCellContent } from "../ui/grid.js";
 import { AcknowledgeAction, canAcknowledge } from "./acknowledge.js";
 import { isOpen } from "./alarm_query.js";
 
+const LATE_NOTE = "Raised afterwards, from readings that arrived late";
 const COLUMN_OPTIONS = {
-  hiddenColumns: "alarm graph unit missingSince endedAt clearedAt",
+  hiddenColumns: "alarm graph unit missingSince endedAt clearedAt late",
   columnTitles: "value: Alarm value; seenAt: Seen; seenBy: Seen by",
 };
 
@@ -23,7 +24,8 @@ export class AlarmTable extends ResultsTable {
   renderCell(name, row) {
     if (name === "state") {
       const badge = el("span", { class: isOpen(row) ? "badge error" : "badge" }, row.state.value);
-      return el("span", { class: "alarm-state" }, badge, !isOpen(row) && renderDuration(row));
+      const lateMark = row.late?.value === "true" && el("span", { class: "badge warning", title: LATE_NOTE }, "late");
+      return el("span", { class: "alarm-state" }, badge, !isOpen(row) && renderDuration(row), lateMark);
     }
     if (name !== "value") return super.renderCell(name, row);
     // Different rules measure different things, so their values must not be rounded alike.

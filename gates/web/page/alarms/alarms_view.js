@@ -9,7 +9,7 @@ import { formatNumber } from "../ui/format.js";
 import { acknowledgeEntries, chooseEntries } from "./acknowledge.js";
 import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isMissing, isOpen } from "./alarm_query.js";
 import { AlarmTable } from "./alarm_table.js";
-import { LiveAlarms } from "./live_alarms.js";
+import { RecoveringResults } from "../results/recovering_results.js";
 import { RuleList } from "./rule_list.js";
 import { createTabBadge } from "./tab_badge.js";
 
@@ -23,7 +23,7 @@ export class AlarmsView {
 
   constructor() {
     this.badge = createTabBadge();
-    this.results = new LiveAlarms();
+    this.results = new RecoveringResults();
     this.rules = new RuleList();
     this.search = new RowSearch(() => this.render());
     this.entriesToAcknowledge = [];

@@ -8,7 +8,7 @@ import { el } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildOpenAlarmsQuery } from "./alarm_query.js";
-import { LiveAlarms } from "./live_alarms.js";
+import { RecoveringResults } from "../results/recovering_results.js";
 
 /** Live notices of the open alarms about a resource. The element is hidden while there are none. */
 export class ResourceAlarms {
@@ -16,7 +16,7 @@ export class ResourceAlarms {
   constructor(onProperties) {
     this.onProperties = onProperties;
     this.rules = {};
-    this.results = new LiveAlarms();
+    this.results = new RecoveringResults();
     // Without this notice, a failed subscription would look as if the resource had no open alarms.
     this.problemNotice = createProblemNotice(this.results);
     this.element = el("div", { class: "resource-alarms", role: "status", hidden: true });

@@ -4,12 +4,12 @@ import { may } from "../api/session.js";
 import { el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { OPEN_COUNT_QUERY } from "./alarm_query.js";
-import { LiveAlarms } from "./live_alarms.js";
+import { RecoveringResults } from "../results/recovering_results.js";
 
 /** Create a badge that is hidden while no alarm is open, and shows a question mark while that is unknown. */
 export function createTabBadge() {
   const badge = el("span", { id: "alarm-count", hidden: true });
-  const results = new LiveAlarms();
+  const results = new RecoveringResults();
   const render = () => {
     const count = Number(results.rows()[0]?.count.value ?? 0);
     setText(badge, results.problem ? "?" : formatNumber(count));

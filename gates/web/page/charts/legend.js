@@ -8,7 +8,7 @@ import { setCuttableText } from "./text.js";
 export class Legend {
   constructor(onToggle) {
     this.onToggle = onToggle;
-    this.entries = new Map(); // series ID -> { button, colorIndex }
+    this.entries = new Map(); // series ID -> { button, color, colorIndex }
     const scheduleCount = () => requestAnimationFrame(() => this.showOverflowCount());
     this.list = el("div", {
       class: "chart-legend",
@@ -27,6 +27,7 @@ export class Legend {
     this.resizeObserver.observe(this.list);
   }
 
+  /** Show [{ id, name, isEmpty }, ...]. A series can have a `color` of its own. */
   show(series) {
     const ids = new Set(series.map(({ id }) => id));
     for (const [id, { button }] of this.entries) {
@@ -34,8 +35,8 @@ export class Legend {
       button.remove();
       this.entries.delete(id);
     }
-    series.forEach(({ id, name, isEmpty }, index) => {
-      if (!this.entries.has(id)) this.entries.set(id, this.createEntry(id));
+    series.forEach(({ id, name, isEmpty = false, color }, index) => {
+      if (!this.entries.has(id)) this.entries.set(id, this.createEntry(id, color));
       const { button } = this.entries.get(id);
       setCuttableText(button.lastChild, name);
       button.classList.toggle("no-values", isEmpty);
@@ -72,10 +73,10 @@ export class Legend {
   }
 
   colorOf(id) {
-    return seriesColor(this.entries.get(id).colorIndex);
+    return this.entries.get(id).color;
   }
 
-  createEntry(id) {
+  createEntry(id, ownColor) {
     const usedIndexes = new Set([...this.entries.values()].map(entry => entry.colorIndex));
     let colorIndex = 0;
     while (usedIndexes.has(colorIndex)) colorIndex += 1;
@@ -90,8 +91,9 @@ export class Legend {
       title: "Click to hide or show. Shift+click to show alone.",
       on: { click },
     };
-    const button = el("button", attributes, createSwatch(seriesColor(colorIndex)), el("span", { class: "name" }));
-    return { button, colorIndex };
+    const color = ownColor ?? seriesColor(colorIndex);
+    const button = el("button", attributes, createSwatch(color), el("span", { class: "name" }));
+    return { button, color, colorIndex: ownColor ? null : colorIndex };
   }
 
   toggleOthers(selectedId) {

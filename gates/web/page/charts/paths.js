@@ -93,7 +93,8 @@ export function drawPartialLine(plot, points, color, backgroundColor) {
   });
 }
 
-function drawClipped({ ctx: context, bbox: { left, top, width, height } }, margin, draw) {
+/** Call `draw` with the context of a plot, clipped to the area of the data and a margin around it. */
+export function drawClipped({ ctx: context, bbox: { left, top, width, height } }, margin, draw) {
   const area = new Path2D();
   area.rect(left - margin, top - margin, width + 2 * margin, height + 2 * margin);
   context.save();

@@ -6,6 +6,7 @@ import { iconButton } from "../ui/icons.js";
 import { uPlot } from "../vendor/uplot.js";
 import { YEAR_TICKS, createAxes, createBarTicks } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
+import { createLaneAxis, drawLanes, findState, listStates } from "./lanes.js";
 import { Legend } from "./legend.js";
 import { buildBars, buildPaths, drawLimits, drawPartialBars, drawPartialLine, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
@@ -62,7 +63,7 @@ export class TimeChart {
       iconButton(
         "Download",
         "Download PNG",
-        () => this.plot && downloadChartAsPng(this.plot.ctx.canvas, this.visibleSeries),
+        () => this.plot && downloadChartAsPng(this.plot.ctx.canvas, this.listLegendEntries()),
       ),
     );
     this.element = el(
@@ -85,11 +86,11 @@ export class TimeChart {
    * points are drawn as incomplete, and `describeTime`, which returns the readout's heading for the time of a point.
    *
    * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
-   *   the visible part. `levels` are the texts for the values 0, 1, 2... `shadedPeriods`, each [start, end], are
-   *   hatched. `emptyText` is shown if there are no points. With `barEnds`, a map from each point's time to the end
-   *   of its interval, the points are drawn as bars. `barAxis` then has all `intervals` of the axis, each [start, end],
-   *   and `label`, which returns the { name, context } for a start. With `barWidth`, each point is instead a bar of that
-   *   length of time, centered on the point.
+   *   the visible part. `levels` are the texts for the values 0, 1, 2..., with which several series each get a lane.
+   *   `shadedPeriods`, each [start, end], are hatched. `emptyText` is shown if there are no points. With `barEnds`, a
+   *   map from each point's time to the end of its interval, the points are drawn as bars. `barAxis` then has all
+   *   `intervals` of the axis, each [start, end], and `label`, which returns the { name, context } for a start. With
+   *   `barWidth`, each point is instead a bar of that length of time, centered on the point.
    */
   show(series, details = {}) {
     this.details = details;
@@ -112,7 +113,10 @@ export class TimeChart {
           .sort((a, b) => a[0] - b[0]),
       }),
     );
-    this.legend.show(this.series.map(({ id, name, points }) => ({ id, name, isEmpty: points.every(isGap) })));
+    this.states = details.levels && series.length > 1 ? listStates(details.levels) : null; // if there are lanes
+    this.legend.show(
+      this.states ?? this.series.map(({ id, name, points }) => ({ id, name, isEmpty: points.every(isGap) })),
+    );
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
     this.draw();
   }
@@ -121,16 +125,21 @@ export class TimeChart {
     return Boolean(this.details.barEnds ?? this.details.barWidth);
   }
 
+  /** Return the { id, name, color } of each series that is drawn, or with lanes of each such state. */
+  listLegendEntries() {
+    return (this.states ?? this.series)
+      .filter(({ id }) => !this.legend.isHidden(id))
+      .map(entry => ({ ...entry, color: this.legend.colorOf(entry.id) }));
+  }
+
   draw() {
     const { timeRange, levels, emptyText = "No data" } = this.details;
-    this.visibleSeries = this.series
-      .filter(({ id }) => !this.legend.isHidden(id))
-      .map(series => ({
-        ...series,
-        color: this.legend.colorOf(series.id),
-        points: series.points.filter(point => !isGap(point)),
-        pointsAndGaps: series.points,
-      }));
+    const legendEntries = this.listLegendEntries();
+    this.visibleSeries = (this.states ? this.series : legendEntries).map(series => ({
+      ...series,
+      points: series.points.filter(point => !isGap(point)),
+      pointsAndGaps: series.points,
+    }));
     const points = [].concat(...this.visibleSeries.map(series => series.points));
     this.dataRange = timeRange ?? (points.length ? findExtent(points.map(([x]) => x)) : [0, 0]);
     this.valueRange = findValueExtent(points);
@@ -150,8 +159,8 @@ export class TimeChart {
       return;
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
-    const colors = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, this.hasBars]);
+    const colors = [getComputedStyle(this.element).color, ...legendEntries.map(({ color }) => color)];
+    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, this.hasBars, this.visibleSeries.length]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -167,7 +176,7 @@ export class TimeChart {
     const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
     const formatRange = range => range.map(this.timeUnit.format).join(" to ");
     return (
-      `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
+      `${this.visibleSeries.length} ${this.states ? "lanes" : "series"}, ${pluralize(points.length, "point")}, ` +
       `${values}, from ${formatRange(this.dataRange)}` +
       (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "") +
       (partialCount ? `. Incomplete: ${pluralize(partialCount, "point")}` : "") +
@@ -186,6 +195,7 @@ export class TimeChart {
       return hasAllDots || hasBars || lastIndex < 0 ? null : [lastIndex];
     };
     const series = this.visibleSeries.map(({ color }) => {
+      if (this.states) return { paths: () => null, points: { show: false } };
       const [stroke, bandColor] = [color, fadeColor(color, BAND_OPACITY_PERCENT)].map(resolveColor);
       return {
         stroke,
@@ -201,7 +211,7 @@ export class TimeChart {
     const haloColor = resolveColor("var(--page)");
     const findValueRange = (_, ...visibleRange) => {
       const { timeRange, levels } = this.details;
-      if (levels) return [-0.5, levels.length - 0.5];
+      if (levels) return [-0.5, (this.states ? this.visibleSeries : levels).length - 0.5];
       const [low, high] = timeRange ? this.valueRange : visibleRange;
       // The axis includes a limit only if that does not flatten the lines.
       const isNear = value => Math.max(low - value, value - high) <= high - low;
@@ -209,20 +219,28 @@ export class TimeChart {
       if (!min && !max) return [0, 1];
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, hasBars ? Math.max(0, max) : max, 0.1, true);
     };
+    const [timeAxis, valueAxis] = createAxes(this.unit, this.details.levels, this.chooseTimeTicks());
+    const laneAxis = this.states && createLaneAxis(() => this.visibleSeries);
+    const drawnStates =
+      this.states && this.listLegendEntries().map(state => ({ ...state, color: resolveColor(state.color) }));
     return {
       ms: 1,
       series: [{}, ...series],
-      axes: createAxes(this.unit, this.details.levels, this.chooseTimeTicks()),
+      axes: [timeAxis, { ...valueAxis, ...laneAxis }],
       padding: [10, 26, 0, 0],
       legend: { show: false },
       scales: {
         x: { time: this.timeUnit === MILLISECONDS, range: () => this.visibleRange() },
-        y: { range: findValueRange },
+        y: { range: findValueRange, dir: this.states ? -1 : 1 },
       },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: {
         drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
-        draw: [plot => this.drawPartialPoints(plot, haloColor), plot => drawLimits(plot, limits, haloColor)],
+        draw: [
+          plot => drawnStates && drawLanes(plot, this.visibleSeries, drawnStates),
+          plot => this.drawPartialPoints(plot, haloColor),
+          plot => drawLimits(plot, limits, haloColor),
+        ],
         setCursor: [plot => this.showReadout(plot)],
         setSelect: [plot => this.zoomToSelection(plot)],
       },
@@ -303,30 +321,56 @@ export class TimeChart {
     this.moveRange(...move);
   }
 
-  /** Show the point nearest to the pointer, and the nearest other series that have a point at the same time. */
   showReadout(plot) {
+    const { left, top } = plot.cursor;
+    const lines = left < 0 ? [] : this.states ? this.renderState(plot) : this.renderNearestPoints(plot);
+    this.readout.hidden = lines.length === 0;
+    if (this.readout.hidden) return;
+    this.readout.replaceChildren(...lines);
+    const x = plot.over.offsetLeft + left;
+    const { offsetWidth, offsetHeight, style } = this.readout;
+    style.left = `${x + 12 + offsetWidth < plot.width ? x + 12 : Math.max(0, x - 12 - offsetWidth)}px`;
+    style.top = `${Math.max(0, Math.min(top + 20, plot.height - offsetHeight))}px`;
+  }
+
+  /** Render the state at the pointer, and since when it has held. */
+  renderState(plot) {
+    const lane = this.visibleSeries[Math.round(plot.posToVal(plot.cursor.top, "y"))];
+    const [time, level] = (lane && findState(lane.pointsAndGaps, plot.posToVal(plot.cursor.left, "x"))) ?? [];
+    if (time === undefined) return [];
+    const { id, name } = this.states[level];
+    return [
+      el("div", { class: "muted" }, `Since ${lane.describeTime(time)}`),
+      el(
+        "div",
+        { class: "nearest" },
+        createSwatch(this.legend.colorOf(id)),
+        el("span", { class: "name" }, lane.name),
+        name,
+      ),
+    ];
+  }
+
+  /** Render the point nearest to the pointer, and the nearest other series that have a point at the same time. */
+  renderNearestPoints(plot) {
     const { left, top } = plot.cursor;
     const pointerTime = plot.posToVal(left, "x");
     const bar = [...(this.details.barEnds ?? [])].find(([start, end]) => start <= pointerTime && pointerTime < end);
     const time = bar?.[0] ?? pointerTime;
     const distanceTo = ({ point: [x, y] }) =>
       Math.hypot(plot.valToPos(x, "x") - plot.valToPos(time, "x"), plot.valToPos(y, "y") - top);
-    const candidates =
-      left < 0
-        ? []
-        : this.visibleSeries
-            .filter(({ points }) => points.length)
-            .map(series => ({
-              ...series,
-              point: findNearestPoint(series.points, time, plot.posToVal(top, "y")),
-            }))
-            .sort((a, b) => distanceTo(a) - distanceTo(b));
-    this.readout.hidden = candidates.length === 0;
-    if (this.readout.hidden) return;
+    const candidates = this.visibleSeries
+      .filter(({ points }) => points.length)
+      .map(series => ({
+        ...series,
+        point: findNearestPoint(series.points, time, plot.posToVal(top, "y")),
+      }))
+      .sort((a, b) => distanceTo(a) - distanceTo(b));
+    if (candidates.length === 0) return [];
     const [nearest] = candidates;
     const maxEntries = Math.max(1, Math.min(MAX_READOUT_SERIES, Math.floor(plot.height / 18) - 2));
     const entries = candidates.filter(({ point }) => point[0] === nearest.point[0]).slice(0, maxEntries);
-    this.readout.replaceChildren(
+    return [
       el("div", { class: "muted" }, nearest.describeTime(nearest.point[0])),
       ...entries
         .sort((a, b) => b.point[1] - a.point[1])
@@ -339,11 +383,7 @@ export class TimeChart {
             this.formatPoint(entry.point),
           ),
         ),
-    );
-    const x = plot.over.offsetLeft + left;
-    const { offsetWidth, offsetHeight, style } = this.readout;
-    style.left = `${x + 12 + offsetWidth < plot.width ? x + 12 : Math.max(0, x - 12 - offsetWidth)}px`;
-    style.top = `${Math.max(0, Math.min(top + 20, plot.height - offsetHeight))}px`;
+    ];
   }
 
   formatPoint([, value, min, max]) {

@@ -2,6 +2,7 @@
 
 import { fetchHistoryRows } from "../api/histories.js";
 import { shortenText } from "../charts/text.js";
+import { findQuantityIndex, isDiagnostic } from "../devices/reading_vocabulary.js";
 import { isAggregating } from "../history/aggregates.js";
 import { MAX_KEYS, checkKeyVariables } from "../history/key_selection.js";
 import { ALL_TIME, listRanges } from "../history/time_ranges.js";
@@ -12,13 +13,14 @@ import { findVariables } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el, setText, statusLine } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { isNameable } from "./bindings.js";
 
 const MAX_LISTED_KEYS = 2000;
 const MAX_KEYS_WITHOUT_SEARCH = 10;
 const MAX_NAME_CHARACTERS = 60;
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
-/** Fields for the member `history` of a tile. `rangeField` and `keysElement` are placed separately. */
+/** Fields for the member `history` of a tile. `quantityField`, `rangeField` and `keysElement` are placed separately. */
 export class HistoryFields {
   /**
    * @param selection The tile's present { name, keys, range, keyQuery }, if it draws from a history.
@@ -31,7 +33,14 @@ export class HistoryFields {
     this.range = dropdown(listRanges(range), range);
     this.rangeField = field(dashboardSelection.range ? "Own time range" : "Time range", this.range);
     this.rangeNote = el("p", { class: "muted", hidden: !dashboardSelection.range }, describeRange(dashboardSelection));
-    this.keysElement = el("div");
+    const chooseQuantity = () => {
+      this.quantityChoice.selectOnly(this.quantity.value);
+      this.showQuantity();
+    };
+    this.quantity = el("select", { on: { change: chooseQuantity } });
+    this.quantityField = field("Quantity", this.quantity);
+    this.quantityField.hidden = true;
+    this.keysElement = el("div", { on: { change: () => this.showQuantity() } });
     this.keyChoices = null; // until the keys have arrived
     this.setKeyQuery(selection?.keyQuery ?? "");
   }
@@ -47,6 +56,37 @@ export class HistoryFields {
     this.keyQuery = sparql;
     const columns = listColumns(sparql);
     for (const choice of this.keyChoices ?? []) choice.setQueried(columns.includes(choice.variable));
+    this.showQuantity();
+  }
+
+  /** The name of the one quantity that is selected, or "". */
+  get quantityName() {
+    return !this.quantityField.hidden && this.quantity.value ? this.quantity.selectedOptions[0].text : "";
+  }
+
+  /** Offer the quantities of a history, given that of each key. A new tile starts with the most common one. */
+  offerQuantities(choice, terms) {
+    const groups = [...Map.groupBy(terms.filter(isNameable), serializeTerm)];
+    if (groups.length < 2) return;
+    const rank = ([, [term, ...others]]) => (isDiagnostic(term.value) ? -1 : others.length);
+    const [[commonText]] = groups.toSorted((a, b) => rank(b) - rank(a));
+    const options = groups
+      .sort(([a], [b]) => NAME_ORDER.compare(a, b))
+      .map(([text, [term]]) => nameKey(el("option", { value: text }), text, term));
+    this.quantity.replaceChildren(...options, el("option", { value: "" }));
+    this.quantityChoice = choice;
+    if (this.name !== this.initialSelection?.name && !choice.followsDashboard) choice.selectOnly(commonText);
+  }
+
+  /** Make the choice of the quantity agree with the checkboxes. */
+  showQuantity() {
+    const choice = this.quantityChoice;
+    this.quantityField.hidden = !choice || choice.isQueried;
+    if (!choice) return;
+    const terms = choice.readTerms();
+    const defaultText = choice.followsDashboard ? "As on the dashboard" : "All";
+    setText(this.quantity.lastChild, terms.length > 1 ? "Several" : defaultText);
+    this.quantity.value = terms.length === 1 ? terms[0] : "";
   }
 
   /** Offer the keys of a history, given its description. A description with only `name` has no keys to offer. */
@@ -56,7 +96,8 @@ export class HistoryFields {
     const status = statusLine();
     this.name = name;
     this.keyVariables = variables;
-    this.keyChoices = null;
+    this.keyChoices = this.quantityChoice = null;
+    this.showQuantity();
     this.keysElement.replaceChildren(this.rangeNote, status.element);
     if (!variables) return;
     status.show("Loading the keys…");
@@ -73,6 +114,12 @@ export class HistoryFields {
             this.dashboardSelection.terms.has(variable),
           ),
       );
+      const index = findQuantityIndex({ key: variables });
+      if (index >= 0)
+        this.offerQuantities(
+          this.keyChoices[index],
+          rows.map(row => row[columns[index]]),
+        );
       this.setKeyQuery(this.keyQuery);
       this.rangeNote.after(...this.keyChoices.map(({ element }) => element));
       status.show(
@@ -163,6 +210,12 @@ class KeyChoice {
     return [...this.list.querySelectorAll(":checked")].map(({ value }) => value);
   }
 
+  /** Select one term in N-Triples, or with "" none. */
+  selectOnly(text) {
+    for (const checkbox of this.list.querySelectorAll("input")) checkbox.checked = checkbox.value === text;
+    this.showCount();
+  }
+
   setQueried(isQueried) {
     this.isQueried = this.controls.hidden = isQueried;
     this.showCount();
@@ -182,9 +235,14 @@ class KeyChoice {
 }
 
 function renderKey(text, term, isSelected) {
-  const name = el("span");
-  const setName = fullName => setText(name, shortenText(fullName, MAX_NAME_CHARACTERS));
+  const checkbox = el("input", { type: "checkbox", value: text, checked: isSelected });
+  return el("label", { title: text }, checkbox, nameKey(el("span"), text, term));
+}
+
+/** Give an element the name of a term, or else the term's `text` in N-Triples. Return the element. */
+function nameKey(element, text, term) {
+  const setName = fullName => setText(element, shortenText(fullName, MAX_NAME_CHARACTERS));
   setName(term ? termText(term) : text);
   if (term?.type === "uri") requestLabel(term.value, setName);
-  return el("label", { title: text }, el("input", { type: "checkbox", value: text, checked: isSelected }), name);
+  return element;
 }

@@ -11,6 +11,7 @@ import { Aggregation } from "../history/aggregation.js";
 import { AggregationChart, TotalBars, TrendNumbers } from "../history/aggregation_display.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
+import { watchUnit } from "../history/reading_unit.js";
 import { plainValue, serializeTerm } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
@@ -94,6 +95,7 @@ class HistoryContent {
     Object.assign(this, { history, results, display, onChange, isEmpty: false });
     this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
+    if (!display.options.unit) watchUnit(results, unit => display.setUnit(unit));
     this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
     this.keyQuery?.results.addEventListener("rows", () => this.load());
   }
@@ -160,8 +162,7 @@ class HistoryContent {
 class PointsContent extends HistoryContent {
   constructor({ title, history, options }, onChange) {
     const results = new HistoryResults(history);
-    super(history, results, new HistoryDisplay(results, title), onChange);
-    this.display.setOptions(options);
+    super(history, results, new HistoryDisplay(results, title, { options }), onChange);
   }
 
   readKeySelection() {

@@ -126,6 +126,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const historyRow = el(
     "div",
     { class: "field-row history-fields" },
+    historyFields.quantityField,
     ...aggregateFields.fields,
     historyFields.rangeField,
   );

@@ -3,6 +3,7 @@
 import { getText, sendQuery, sendUpdate } from "../api/broker.js";
 import { may } from "../api/session.js";
 import { paths } from "../api/settings.js";
+import { DeviceList } from "../devices/device_list.js";
 import { clearVocabularyCache } from "../editor/dataset_vocabulary.js";
 import { DASHBOARDS_GRAPH, DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
 import { clearLabelCache } from "../rdf/labels.js";
@@ -45,6 +46,7 @@ class DataBrowser {
     this.fileHandlers = fileHandlers;
     this.isEmpty = false;
     this.detailView = null; // a ResourceView or a HistoryView
+    this.devices = new DeviceList();
     this.histories = new HistoryList();
     this.messages = el("div", { id: "import-status", class: "data-stack", role: "status" });
     this.tableImports = el("div", { class: "data-stack" });
@@ -75,6 +77,7 @@ class DataBrowser {
       this.search.element,
       this.sample.element,
       this.tableImports,
+      this.devices.element,
       this.histories.element,
       this.overview.element,
       this.welcome,
@@ -89,6 +92,7 @@ class DataBrowser {
     this.closeDetail();
     this.overviewPage.hidden = iri !== null || historyName !== null;
     if (!this.overviewPage.hidden) {
+      this.devices.start();
       this.overview.startPolling();
       this.histories.poller.start();
       return;
@@ -104,6 +108,7 @@ class DataBrowser {
   }
 
   leaveOverview() {
+    this.devices.stop();
     this.overview.stopPolling();
     this.histories.poller.stop();
     this.search.clear();
@@ -169,6 +174,7 @@ class DataBrowser {
     this.isEmpty = false; // until the new counts say otherwise
     this.search.clear();
     this.overview.size.textContent = "Loading…";
+    this.devices.poller.refreshNow();
     this.overview.refresh();
   }
 

@@ -3,8 +3,8 @@
 import { fetchHistories } from "../api/histories.js";
 import { patchChildren } from "../charts/patch.js";
 import { el } from "../ui/dom.js";
-import { formatAge, formatDateTime } from "../ui/format.js";
 import { Poller } from "../ui/poller.js";
+import { renderAge } from "../ui/relative_time.js";
 import { routeHref } from "../ui/router.js";
 
 const POLL_INTERVAL_MS = 30_000;
@@ -39,9 +39,8 @@ export const describeHistory = ({ key, value }) => `${value} of each ${key.join(
 function renderRow(history) {
   const { name, first, last } = history;
   const link = el("a", { class: "resource", href: routeHref("data", { history: name }) }, name);
-  const cells = [link, describeHistory(history), renderAge(first), renderAge(last)];
+  const cells = [link, describeHistory(history), renderTime(first), renderTime(last)];
   return el("tr", {}, ...cells.map(content => el("td", {}, content)));
 }
 
-const renderAge = time =>
-  time ? el("time", { title: formatDateTime(Date.parse(time)) }, formatAge(Date.parse(time))) : "None";
+const renderTime = time => (time ? renderAge(Date.parse(time)) : "None");

@@ -59,7 +59,8 @@ export class HistoryView {
     const history = findHistory(await fetchHistories(signal), this.name);
     signal.throwIfAborted();
     setText(this.summary, describeHistory(history));
-    this.historyFields.showHistory(history);
+    await this.historyFields.showHistory(history);
+    signal.throwIfAborted();
     this.element.append(this.createForm());
     const start = Date.now() - measureRange(USUAL_RANGE);
     this.showRange(Date.parse(history.first) < start && start < Date.parse(history.last) ? USUAL_RANGE : ALL_TIME);
@@ -77,6 +78,7 @@ export class HistoryView {
       el(
         "div",
         { class: "history-choices" },
+        historyFields.quantityField,
         el("div", { class: "range-choice" }, historyFields.rangeField, button("Period…", openDialog)),
         aggregateField,
         meterField,
@@ -128,8 +130,9 @@ export class HistoryView {
     const { history, view, options } = this.aggregateFields.read();
     const selection = this.historyFields.readSelection(Boolean(history.combine));
     const isOneSeries = history.combine && !grouping;
+    const subject = this.historyFields.quantityName || this.name;
     return {
-      title: grouping ? `${this.name} by ${grouping.name.toLowerCase()}` : this.name,
+      title: grouping ? `${subject} by ${grouping.name.toLowerCase()}` : subject,
       history: { ...selection, keyQuery: grouping?.keyQuery ?? null, ...history },
       view,
       options,

@@ -1,13 +1,20 @@
 // The present values of the sensors that belong to a resource, such as a room. Each sensor shows what its own page shows
 // first: its value, or else its latest readings.
 
+import { OPEN_ALARMS_QUERY } from "../alarms/alarm_query.js";
+import { fetchHistories } from "../api/histories.js";
+import { hasAlarms } from "../api/settings.js";
 import { patchChildren } from "../charts/patch.js";
+import { renderTrouble } from "../devices/device_rows.js";
+import { INPUT_READING_LINK, findBase, findMaxReadingAge, isDiagnostic } from "../devices/reading_vocabulary.js";
 import { requestLabel } from "../rdf/labels.js";
 import { readableName } from "../rdf/query_writer.js";
 import { renderResourceLink, termText } from "../rdf/term_view.js";
 import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
+import { RecoveringResults } from "../results/recovering_results.js";
 import { el, setText } from "../ui/dom.js";
+import { renderAge } from "../ui/relative_time.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
 import { findOwnUnit, findOwnValues } from "./resource_values.js";
@@ -21,11 +28,16 @@ const MAX_VALUES_PER_SENSOR = 3;
 // A sensor that is added to a room's zone does not change the room, so no subscription reports it.
 const SEARCH_INTERVAL_MS = 30_000;
 
-/** Section with the live values of each sensor. */
+const isDiagnosticSeries = ({ dimensions }) => dimensions.some(({ term }) => isDiagnostic(term?.value));
+
+/** Section with the live values and the open alarms of each sensor. */
 export class LinkedSensors {
   constructor(iri) {
     this.iri = iri;
     this.cardsByIri = new Map();
+    this.histories = [];
+    this.alarms = new RecoveringResults();
+    this.alarms.addEventListener("rows", () => this.markTrouble());
     this.heading = el("h3", {}, "Sensors");
     this.note = el("span", { class: "muted" });
     this.emptyNote = el("span", { class: "muted" });
@@ -44,6 +56,7 @@ export class LinkedSensors {
     const { signal } = (this.controller = new AbortController());
     try {
       const sensors = await discoverSensors(this.iri, links, new Set(this.cardsByIri.keys()), signal);
+      if (sensors.some(({ hasReadings }) => hasReadings)) this.histories = await fetchHistories(signal).catch(() => []);
       signal.throwIfAborted();
       this.show(sensors.slice(0, MAX_SENSORS));
       setText(this.note, sensors.length > MAX_SENSORS ? `Only the first ${MAX_SENSORS} are shown.` : "");
@@ -85,7 +98,16 @@ export class LinkedSensors {
     // A neighbor that a history records need not be a sensor: it can be the district of a station.
     setText(this.heading, sensors.every(({ isCertain }) => isCertain) ? heading : "Related values");
     this.element.hidden = sensors.length === 0;
+    // If this subscription fails, so does that to the resource's own alarms, which reports the error.
+    if (sensors.length === 0) this.alarms.unfollow();
+    else if (hasAlarms && !this.alarms.isLive) this.alarms.follow(OPEN_ALARMS_QUERY);
+    this.markTrouble();
     this.foldEmptyCards();
+  }
+
+  markTrouble() {
+    const alarmsByIri = Map.groupBy(this.alarms.rows(), ({ about }) => about.value);
+    for (const [iri, card] of this.cardsByIri) card.markTrouble(alarmsByIri.get(iri) ?? [], this.histories);
   }
 
   foldEmptyCards() {
@@ -111,6 +133,8 @@ class SensorCard {
     this.series = null; // until the sensor has been inspected
     this.readings = []; // a QueryResults for each series
     this.decimals = new SteadyDecimals();
+    this.alarms = [];
+    this.histories = [];
     this.values = el("div");
     this.element = el(
       "li",
@@ -143,7 +167,9 @@ class SensorCard {
     );
     signal.throwIfAborted();
     this.hadReadings = hasReadings;
-    this.series = allSeries.slice(0, MAX_VALUES_PER_SENSOR);
+    this.series = allSeries
+      .toSorted((a, b) => isDiagnosticSeries(a) - isDiagnosticSeries(b))
+      .slice(0, MAX_VALUES_PER_SENSOR);
     for (const results of this.readings) results.stop();
     this.readings = this.series.map(series => this.subscribe(buildSeriesQuery("Latest reading", series, { limit: 1 })));
     for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
@@ -151,7 +177,19 @@ class SensorCard {
     this.render();
   }
 
-  /** Return a { name, value, unit, time } for each value to show. */
+  /** Show the rows of the sensor's open alarms. The descriptions of the histories say when a reading is outdated. */
+  markTrouble(alarms, histories) {
+    Object.assign(this, { alarms, histories });
+    this.render();
+  }
+
+  /** Return whether a value is an input's reading that no longer holds. Other values may be meant to last. */
+  isOutdated({ link, time }) {
+    if (!INPUT_READING_LINK.test(link?.property)) return false;
+    return Date.now() - termToTimestamp(time) > findMaxReadingAge(findBase(link.property), this.histories);
+  }
+
+  /** Return a { name, value, unit, time } for each value to show. A reading also has the `link` of its series. */
   listValues() {
     const rows = this.properties.rows();
     const unit = findOwnUnit(rows);
@@ -160,7 +198,7 @@ class SensorCard {
       .filter(({ property, value }) => value.type === "literal" && isValueProperty(property.value))
       .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: ownValues[0]?.time }));
     const readings = describeSeries(this.series ?? [], unit)
-      .map((series, index) => ({ name: series.name, unit: series.unit, ...this.readings[index]?.rows()[0] }))
+      .map((series, index) => ({ ...series, ...this.readings[index]?.rows()[0] }))
       .filter(({ value }) => value);
     const values = [mainValues, readings].find(list => list.length > 0);
     if (!values) return ownValues;
@@ -172,25 +210,35 @@ class SensorCard {
     const subscriptions = [this.properties, ...this.readings];
     const problem = subscriptions.find(results => results.problem)?.problem;
     const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
-    const [time] = values.map(value => value.time).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
+    const isSilent = values.length > 0 && values.every(value => this.isOutdated(value));
     const isLoading = this.series === null || subscriptions.some(({ hasResults }) => !hasResults);
     const isBlank = values.length === 0 && !problem;
-    this.isEmpty = isBlank && !isLoading;
+    this.isEmpty = isBlank && !isLoading && this.alarms.length === 0;
     this.element.classList.toggle("is-stale", Boolean(problem));
+    this.element.classList.toggle("has-alarm", this.alarms.length > 0);
     patchChildren(this.values, [
-      ...values.map(({ name, value, unit }) =>
-        el(
-          "p",
-          {},
-          el("strong", {}, this.decimals.format(name, value)),
-          ` ${termText(unit)} `,
-          name && el("small", {}, name),
-        ),
-      ),
+      ...values.map(value => this.renderValue(value)),
       ...(isBlank ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
-      el("small", {}, problem ?? termText(time)),
+      el("div", { class: "trouble" }, ...renderTrouble(this.alarms, isSilent)),
+      el("small", {}, problem),
     ]);
     this.onRender();
+  }
+
+  renderValue({ name, value, unit, time, link }) {
+    const timestamp = termToTimestamp(time);
+    return el(
+      "p",
+      { class: this.isOutdated({ link, time }) && "is-stale" },
+      el(
+        "span",
+        {},
+        el("strong", {}, this.decimals.format(name, value)),
+        ` ${termText(unit)} `,
+        name && el("small", {}, name),
+      ),
+      timestamp !== null && renderAge(timestamp),
+    );
   }
 
   destroy() {

@@ -97,10 +97,11 @@ class HistoryCard {
     };
     this.keySelect = el("select", { "aria-label": "Series", hidden: true, on: { change } });
     this.results = new HistoryResults({ name, keys: null, range: ALL_TIME });
-    this.display = new HistoryDisplay(this.results, title, text => {
+    const onDraw = text => {
       setText(summary, text);
       this.nameChoices(); // a label may have arrived
-    });
+    };
+    this.display = new HistoryDisplay(this.results, title, { onDraw });
     this.element = el(
       "section",
       { class: "card resource-history", "aria-label": title },

@@ -8,6 +8,7 @@
 
 import { selectRows, sendQuery } from "../api/broker.js";
 import { fetchHistories } from "../api/histories.js";
+import { INPUT_READING_LINK } from "../devices/reading_vocabulary.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -104,8 +105,7 @@ async function selectSensors(iris, knownIris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
-  // An input writes this link, in the namespace of its `base`.
-  const readingPattern = `?sensor ?property ?reading FILTER(isIRI(?reading) && ${matches("?property", /[#/:]reading$/)})`;
+  const readingPattern = `?sensor ?property ?reading FILTER(isIRI(?reading) && ${matches("?property", INPUT_READING_LINK)})`;
   const numberPattern = `?sensor ?property ?value
     FILTER(isNumeric(?value) && !${matches("?property", COORDINATE_PROPERTY)})`;
   const rows = await selectRows(

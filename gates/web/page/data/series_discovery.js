@@ -29,6 +29,7 @@ const SAMPLE_NODES = 50;
 const MAX_SAMPLE_ROWS = 2000;
 const OBSERVATION_NAME = /(observation|measurement|reading|madeBySensor|lastKnownValue)s?$/i;
 const OBSERVATION_PROPERTY = /(\/sosa\/(resultTime|phenomenonTime|has(Simple)?Result)|saref.*\/hasTimestamp)$/;
+const BROKER_PROPERTY = /^urn:triplewire:/; // an alarm has a time and a value too, but is no reading
 const DEVICE_CLASS = /(sensor|device|meter|setpoint|station|equipment)$|brickschema\.org/i;
 const LABEL_PROPERTY = /[#/](label|prefLabel|name|title)$/;
 const DIMENSION_PROPERTY = /(property|parameter|metric|quantity|kind|sensor|madeBy|featureOfInterest)$/i;
@@ -52,7 +53,8 @@ export const isValueRow = row =>
 /** Fetch the series behind the links of a resource, in a stable order. `isSensor` says that the resource is a sensor. */
 export async function discoverSeries(links, isSensor, signal) {
   const seriesByKey = new Map();
-  for (const link of links.filter(({ property }) => property !== RDF_TYPE).slice(0, MAX_LINKS)) {
+  const candidates = links.filter(({ property }) => property !== RDF_TYPE && !BROKER_PROPERTY.test(property));
+  for (const link of candidates.slice(0, MAX_LINKS)) {
     for (const shape of await fetchShapes(link, isSensor, signal)) {
       for (const series of await fetchSeries(link, shape, signal)) {
         // Two links can lead to the same readings, as sosa:madeBySensor and sosa:madeObservation do.

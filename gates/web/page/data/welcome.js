@@ -9,7 +9,7 @@ const FEATURES = [
   [
     "Upload",
     "Publish",
-    "Drop an RDF, CSV, XLSX, JSON or Parquet file on this page, or send SPARQL updates from devices and applications.",
+    "Receive your devices’ messages over MQTT or HTTP, drop an RDF, CSV, XLSX, JSON or Parquet file on this page, or send SPARQL updates.",
   ],
   ["Radio", "Subscribe", "Turn on Live for a query. The broker sends the rows that each update adds and removes."],
   ["LayoutDashboard", "Share", "Pin numbers, charts, maps and tables to a dashboard, and send it as one link."],

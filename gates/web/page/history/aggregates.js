@@ -32,6 +32,8 @@ export const HELD_AGGREGATES = ["weighted_mean", "last"];
 export const JUDGED_AGGREGATES = ["increase", "resets", "ignored"];
 /** The aggregates that compare a meter's successive readings. */
 export const METER_AGGREGATES = ["difference", ...JUDGED_AGGREGATES];
+/** The aggregates that count points, and so do not have the unit of the values. */
+export const COUNTING_AGGREGATES = ["count", "resets", "ignored"];
 /** The aggregates that grow with the length of their interval. */
 export const ADDITIVE_AGGREGATES = ["sum", "count", ...METER_AGGREGATES];
 

@@ -71,6 +71,11 @@ export class Aggregation {
     return this.silence.silentSince;
   }
 
+  /** The rows of the keys that are aggregated. There are none if the history has no time, or too many keys. */
+  get keyRows() {
+    return this.recency.keys.map(({ row }) => row);
+  }
+
   get missingPeriods() {
     return this.reader.missingPeriods;
   }

@@ -34,6 +34,12 @@ class AggregationDisplay extends DrawingView {
     this.resizeObserver.observe(this.element);
   }
 
+  /** Show the unit of the data, unless the tile's options have a unit. */
+  setUnit(unit) {
+    this.format = new ValueFormat(this.options, unit);
+    this.redraw();
+  }
+
   /** Draw again, as a ResultsDisplay does. */
   refresh() {
     this.redraw();
@@ -71,13 +77,12 @@ class AggregationDisplay extends DrawingView {
 export class AggregationChart extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
-    const { unit, limits } = this.format;
     const onZoom = zoomRange => {
       history.zoomTo(zoomRange);
       this.redraw();
     };
     this.hasBars = options.type === "bar";
-    this.chart = new TimeChart(label, { isCompact: true, unit, limits, onZoom });
+    this.chart = new TimeChart(label, { isCompact: true, onZoom });
     this.caption = el("p", { class: "history-caption" });
     this.body.append(this.caption, this.chart.element);
   }
@@ -95,7 +100,7 @@ export class AggregationChart extends AggregationDisplay {
       intervals.some(({ isPartial }) => isPartial) && (this.hasBars ? "pale:\u00a0incomplete" : "○\u00a0incomplete");
     const description = describeAggregation(`${title} per ${interval.name}`, aggregation);
     setText(this.caption, [loneName, description, partialHint].filter(Boolean).join(" · "));
-    this.chart.zoomRange = zoomRange;
+    Object.assign(this.chart, { zoomRange, unit: this.format.unit, limits: this.format.limits });
     this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
       series.map(({ id, name, points }) => ({
@@ -182,6 +187,7 @@ export class TotalBars extends AggregationDisplay {
       .filter(({ value }) => Number.isFinite(value));
     const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : EMPTY_TEXT;
     setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
+    this.chart.format = this.format;
     this.chart.show(bars);
   }
 }

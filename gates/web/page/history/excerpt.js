@@ -73,6 +73,11 @@ export class Excerpt {
     return present - latestTime > limitMs ? latestTime : null;
   }
 
+  /** The rows of the keys that are drawn. */
+  get keyRows() {
+    return this.allSeries.map(({ row }) => row);
+  }
+
   get allSeries() {
     return [...this.seriesById.values()];
   }

@@ -16,12 +16,10 @@ const MAX_DESCRIBED_PERIODS = 2;
 
 /** View of a HistoryResults, which it tells how wide the chart is and where the user zooms. It fills its parent. */
 export class HistoryDisplay extends DrawingView {
-  /** @param onDraw Called with a summary of what is drawn, such as "12 values". */
-  constructor(history, label, onDraw = () => {}) {
-    super(label, { isCompact: true });
-    Object.assign(this, { history, onDraw });
-    this.unit = "";
-    this.limits = [];
+  /** @param settings A tile's `options`, and `onDraw`, which is called with a summary such as "12 values". */
+  constructor(history, label, { options = {}, onDraw = () => {} }) {
+    super(label, { isCompact: true, options });
+    Object.assign(this, { history, onDraw, format: new ValueFormat(options) });
     const onZoom = zoomRange => {
       history.zoomTo(zoomRange);
       this.redraw();
@@ -40,16 +38,11 @@ export class HistoryDisplay extends DrawingView {
     this.redraw();
   }
 
+  /** Show the unit of the data, unless the tile's options have a unit. */
   setUnit(unit) {
-    if (unit === this.unit) return;
-    this.unit = unit;
-    this.redraw();
-  }
-
-  /** Use the unit and the limits in a tile's options. */
-  setOptions(options) {
-    const { unit, limits } = new ValueFormat(options);
-    Object.assign(this, { unit, limits });
+    const format = new ValueFormat(this.options, unit);
+    if (format.unit === this.format.unit) return;
+    this.format = format;
     this.redraw();
   }
 
@@ -108,8 +101,8 @@ export class HistoryDisplay extends DrawingView {
     } = this.history;
     const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
     const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
-    this.chart.unit = levels ? "" : this.unit;
-    this.chart.limits = levels ? [] : this.limits;
+    this.chart.unit = levels ? "" : this.format.unit;
+    this.chart.limits = levels ? [] : this.format.limits;
     this.chart.zoomRange = zoomRange;
     this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
   }

@@ -7,7 +7,7 @@ const MAX_LEVELS = 8;
 const MAX_SPACING_FACTOR = 3; // aggregates that are this many times further apart than usual are not joined
 const NEARBY_SPACINGS = 4; // on each side of a pause
 const BOOLEAN_LEVELS = ["false", "true"];
-const LOW_LEVELS = ["off", "ok", "normal", "low", "medium"]; // from the bottom; others follow alphabetically
+const LOW_LEVELS = ["off", "idle", "closed", "ok", "normal", "low", "medium"]; // from the bottom; others follow alphabetically
 
 /**
  * Plan the drawing of the part of an excerpt that is in a period, [start, end].

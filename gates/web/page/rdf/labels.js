@@ -12,7 +12,7 @@ const BATCH_SIZE = 200;
 const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer on screen
 const MAX_LABELS = 20_000; // in the cache, and in the result of a search
 const PREFERRED_LANGUAGES = [...[...navigator.languages, "en"].flatMap(expandLanguage), ""];
-const LABEL_PROPERTIES = [
+export const LABEL_PROPERTIES = [
   "http://www.w3.org/2004/02/skos/core#prefLabel",
   "http://www.w3.org/2000/01/rdf-schema#label",
   "http://schema.org/name",
@@ -20,10 +20,8 @@ const LABEL_PROPERTIES = [
   "http://xmlns.com/foaf/0.1/name",
   "http://purl.org/dc/terms/title",
   "http://purl.org/dc/elements/1.1/title",
-]
-  .map(iri => `<${iri}>`)
-  .join(" ");
-export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES} }
+].map(iri => `<${iri}>`);
+export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES.join(" ")} }
   { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
 
 const labelCache = new Map(); // IRI -> { label, property, expiresAt }, oldest first; no label if the IRI has none

@@ -6,11 +6,16 @@ import { showToast } from "./toast.js";
 
 const REFRESH_INTERVAL_MS = 10_000;
 
-/** Render the age of a time. A phone has no tooltips, so a tap also shows the exact time. */
+/** Render the age of a time, with the exact time as its tooltip. */
+export function renderAge(timestamp) {
+  const attributes = { class: "relative", datetime: new Date(timestamp).toISOString() };
+  return el("time", { ...attributes, title: formatDateTime(timestamp) }, formatAge(timestamp));
+}
+
+/** Render the age of a time as a button. A phone has no tooltips, so a tap shows the exact time. */
 export function renderRelativeTime(timestamp) {
   const exactText = formatDateTime(timestamp);
-  const time = el("time", { class: "relative", datetime: new Date(timestamp).toISOString() }, formatAge(timestamp));
-  return button(time, () => showToast(exactText), { class: "text", title: exactText });
+  return button(renderAge(timestamp), () => showToast(exactText), { class: "text", title: exactText });
 }
 
 function refreshTimes() {

@@ -1,11 +1,11 @@
-// A subscription to alarms that recovers by itself, because a failed one could be taken for an all-clear.
+// A subscription that recovers by itself. A failed subscription to alarms or readings could be taken for an all-clear.
 
 import { session } from "../api/session.js";
 import { Retrier } from "../dashboards/retrier.js";
-import { QueryResults } from "../results/query_results.js";
+import { QueryResults } from "./query_results.js";
 
 /** Live results that subscribe again after a failure, and when the user's rights may have changed. */
-export class LiveAlarms extends QueryResults {
+export class RecoveringResults extends QueryResults {
   resubscribe = () => this.run(this.followedQuery, { isLive: true });
   retrier = new Retrier(this.resubscribe).observe(this);
 
@@ -16,6 +16,7 @@ export class LiveAlarms extends QueryResults {
   }
 
   unfollow() {
+    this.followedQuery = null;
     session.removeEventListener("change", this.resubscribe);
     this.retrier.cancel();
     this.stop();
