@@ -174,16 +174,20 @@ class OutputConnector(InternalSubscription):
 
     async def _enqueue(self, notifications: list[Notification]) -> None:
         queue, query = self._undelivered_events, self._alarm_query
-        if query is None:
-            changes = await self._run_on_queue_file_thread(
-                lambda: [QueryResultsChange.from_notification(notification) for notification in notifications]
-            )
-            missed_rows = {}
-        else:
-            changes = await self._run_on_queue_file_thread(lambda: [query.read_change(each) for each in notifications])
-            missed_alarms = await self._run_on_queue_file_thread(lambda: queue.find_missed_alarms(changes))
-            missed_rows = await self._fetch_missed_rows(query, missed_alarms)
-        await self._write_when_there_is_space(lambda: queue.enqueue_result_changes(changes, missed_rows))
+        read_change = QueryResultsChange.from_notification if query is None else query.read_change
+
+        def enqueue(missed_rows: dict[str, Counter[str]] | None = None) -> list[str]:
+            """Queue the changes, or else return the missed alarms whose rows are needed first."""
+            changes = [read_change(notification) for notification in notifications]
+            if query is not None and missed_rows is None and (alarms := queue.find_missed_alarms(changes)):
+                return alarms
+            queue.enqueue_result_changes(changes, missed_rows)
+            return []
+
+        missed_alarms = await self._write_when_there_is_space(enqueue)
+        if query is not None and missed_alarms:
+            rows = await self._fetch_missed_rows(query, missed_alarms)
+            await self._write_when_there_is_space(lambda: enqueue(rows))
 
     async def _fetch_missed_rows(self, query: AlarmQuery, alarms: list[str]) -> dict[str, Counter[str]]:
         """Return the rows that some ended alarms would have if they were open. Alarms without any are left out."""
@@ -194,7 +198,7 @@ class OutputConnector(InternalSubscription):
             rows_by_alarm |= assign_rows(QueryResultsChange.from_notification(results).added, some_alarms)
         return rows_by_alarm
 
-    async def _write_when_there_is_space(self, write: Callable[[], None]) -> None:
+    async def _write_when_there_is_space(self, write: Callable[[], _T]) -> _T:
         """Write to the queue. On a full disk, retry while the subscription buffers later notifications.
 
         Ending the subscription instead would lose the first updates after the disk has space again, such as the
@@ -202,7 +206,7 @@ class OutputConnector(InternalSubscription):
         """
         while True:
             try:
-                await self._run_on_queue_file_thread(write)
+                result = await self._run_on_queue_file_thread(write)
             except StoreError as error:
                 if not is_out_of_space(error):
                     raise
@@ -210,7 +214,7 @@ class OutputConnector(InternalSubscription):
                 await asyncio.sleep(_FULL_DISK_RETRY_S)
             else:
                 self.last_error = ""
-                return
+                return result
 
     async def _run_delivery_loop(self) -> None:
         while not (self.is_receiver_permanently_gone or self._is_delivery_stopped):
