@@ -33,6 +33,7 @@ from .paged_alarms import PagedAlarms, group_by_alarm, list_alarms
 # Alarms end in the order of their times, unless the clock is set back or another broker becomes the writer.
 _MAX_CLOCK_ERROR_S = 3600
 
+# `held.since` is never read, but `shared_tables.py` needs a column besides the key.
 ALARM_LEDGER_SCHEMA = """
     CREATE TABLE IF NOT EXISTS ledger (start_time REAL, sequence INTEGER);
     CREATE TABLE IF NOT EXISTS alarms (alarm TEXT PRIMARY KEY, cleared_at REAL, is_seen INTEGER) WITHOUT ROWID;

@@ -94,13 +94,14 @@ def test_saving_a_sensor_sends_nothing(reloadable, settings, pager):
 
 @pytest.fixture
 def upload_settings(settings):
-    """The settings of a site with uploads, and with one pager for each way to find the open alarms."""
+    """The settings of a site with uploads, a pager for each way to find alarms, and one that is always behind."""
     bodies = {"body": '["page", "$sensor", "$alarm"]', "body_removed": '["all-clear", "$sensor", "$alarm"]'}
     output = settings["outputs"]["pager"] | bodies
     through_link = {"url": f"{output['url']}/link", "query": "SELECT * { ?sensor tw:openAlarm ?alarm }"}
+    behind = {"url": f"{output['url']}/behind", "waiting_bytes": 1}
     return settings | {
         "inputs": {"posts": {"receive": True, "each": "$body", "sensor": "id", "time": "time", "values": UPLOADED}},
-        "outputs": {"pager": output, "through_link": output | through_link},
+        "outputs": {"pager": output, "through_link": output | through_link, "behind": output | behind},
     }
 
 
@@ -130,9 +131,9 @@ def check_pages_across_kills(broker, pager, kill_and_replace, kill_count):
     alarms = list_alarms()
     assert len(alarms) == alarm_count
     # After a kill, an output repeats its last message with the same ID.
-    wait_until(lambda: len({request.id for request in pager.came}) >= 4 * alarm_count)
+    wait_until(lambda: len({request.id for request in pager.came}) >= 6 * alarm_count)
     requests = {request.id: request for request in pager.came}.values()
-    for target in ("/hook", "/hook/link"):
+    for target in ("/hook", "/hook/link", "/hook/behind"):
         messages = [json.loads(request.body) for request in requests if request.target == target]
         messages.sort(key=lambda message: message[1])
         assert [kind for kind, _, _ in messages] == ["page", "all-clear"] * alarm_count
