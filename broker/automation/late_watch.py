@@ -59,7 +59,7 @@ class LateWatch:
                 if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
                     keys = rule.late.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
                     is_judged = keys is not None and self._add_marks(marks, rule, keys, late_times, stored_time)
-                    if not (is_judged or is_overlap or elements.repeats_past):
+                    if not (is_judged or is_overlap or elements.repeats_past or elements.may_be_applied):
                         self.warn(name, f"{slot[0]!s:.200}")
         return marks
 

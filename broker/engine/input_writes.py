@@ -1,8 +1,8 @@
 """Completing the updates of inputs that the store has deferred (`broker/readings/input_order.py`).
 
-The store has checked a whole message before it asks for steps. The steps then go to the core in series, between which
-other clients have their turns. The sender gets one result, as if the message had been one write. If the steps are
-interrupted, the sender gets the error, and a repetition under the same key applies the rest (`readings/step_keys.py`).
+The store has checked a whole message, or batch, before it asks for steps. The steps then go to the core in series,
+between which other clients have their turns. The sender gets one result, as if the message had been one write. If the
+steps are interrupted, the sender gets the error, and a repetition applies the rest (`readings/step_keys.py`).
 
 Only the cuts of a batch go back to the input, which has the keys of the batch's messages.
 """
@@ -15,8 +15,10 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import accumulate
 
+from pyoxigraph import Quad
+
 from triplewire.broker.errors import BrokerError, ValidationFailed
-from triplewire.broker.model import ElementOutcome, Splitting, Steps, Update, UpdateResult, Wait
+from triplewire.broker.model import ElementOutcome, QuadDelta, Splitting, Steps, Update, UpdateResult, Wait
 from triplewire.broker.readings.step_keys import build_finish, replace_with_step_key
 from triplewire.broker.update.combined import select_elements
 
@@ -130,6 +132,9 @@ class _StepQueue:
         self._updates: list[Update] = []  # of the first remaining steps
         self._join_count = 1
         self._outcomes = [ElementOutcome.CHANGED] * count
+        self._inserted: set[Quad] = set()
+        self._deleted: set[Quad] = set()
+        self._displaced: list[QuadDelta] = []
         self.result = UpdateResult()
         self.finish = None
         if self._elements.content_digest:
@@ -146,6 +151,8 @@ class _StepQueue:
         if end == len(self._order):
             return select_elements(self._message, self._elements, indexes)
         step = select_elements(self._message, self._elements._replace(message_delta=self._delta), indexes)
+        if self._elements.is_batch:  # see `readings/steps.py`
+            return replace(step, idempotency_key="", request_digest="")
         last_time = self._elements.times[indexes[-1]]
         return replace_with_step_key(step, self._last_number + end, self._earlier_count + end, last_time)
 
@@ -157,12 +164,25 @@ class _StepQueue:
         for index, outcome in zip(indexes, result.element_outcomes or (), strict=False):
             self._outcomes[index] = outcome
         self._join_count = 1
+        if result.delta is not None:
+            self._add_to_net_change(result.delta)
         self.result = UpdateResult(
             self.result.notification_count + result.notification_count,
-            delta=self._delta,
+            delta=QuadDelta(self._inserted, self._deleted, displaced=self._displaced),
             journal_sequence_number=result.journal_sequence_number,
             element_outcomes=self._outcomes,
         )
+
+    def _add_to_net_change(self, delta: QuadDelta) -> None:
+        for quads, own, opposite in (
+            (delta.deleted, self._deleted, self._inserted),
+            (delta.inserted, self._inserted, self._deleted),
+        ):
+            undone = opposite.intersection(quads)
+            own.update(quads)
+            own.difference_update(undone)
+            opposite.difference_update(undone)
+        self._displaced += delta.displaced
 
     def join_steps(self) -> bool:
         """Extend the first step by the next ones, twice as many each time. Return False if it is the last."""

@@ -33,6 +33,7 @@ from .views import DatasetView, QuadMatcher, SnapshotPurpose
 from .writes import (
     ANY_DIGEST,
     HISTORY_EDIT_PREFIX,
+    DeclaredReading,
     Elements,
     GraphPrecondition,
     GraphStoreOperation,
@@ -59,6 +60,7 @@ __all__ = [
     "CoreRequest",
     "CoreRequestOutcome",
     "DatasetView",
+    "DeclaredReading",
     "Deferral",
     "ElementOutcome",
     "Elements",

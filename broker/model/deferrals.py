@@ -50,12 +50,12 @@ class BatchCuts(NamedTuple):
 
 
 class Steps(NamedTuple):
-    """An instruction to submit the elements of a message in steps.
+    """An instruction to submit the elements of a message, or of a batch of uploads, in steps.
 
     Attributes:
         indexes: The indexes of each step's elements. Those that an earlier delivery has applied are left out.
         outdated: The indexes of the elements that are only for the histories.
-        delta: The expected net change of all steps.
+        delta: The expected net change of all steps, or an example with the same subjects and properties.
         last_number: The number in the key of the last step that an earlier delivery has applied.
     """
 

@@ -77,6 +77,16 @@ class Update:
         return ALL_RIGHTS if self.is_trusted else self.rights
 
 
+class DeclaredReading(NamedTuple):
+    """The IRIs in the update of an element in the short form, and its `content`: whatever else the update stores."""
+
+    base: str
+    sensor: str
+    node: str
+    quantity: str
+    content: object
+
+
 class Elements(NamedTuple):
     """The parts of an input's update, for each of which the embedded store reports an outcome.
 
@@ -91,8 +101,10 @@ class Elements(NamedTuple):
         repeats_past: Whether the message is a feed's document, which lists old readings beside the new ones.
         claim: A new object for each submission. Without it, the store never defers the update.
         outdated: For a step, the indexes of the elements that count as late in any case.
-        message_delta: For any step but the last, the expected net change of its whole message.
+        message_delta: For any step but the last, the `delta` of its `Steps`.
         content_digest: For a message without a key of its sender, the digest by which its repetition is recognized.
+        declared: In the short form, what each element replaces. A follower does not forward this.
+        may_be_applied: Whether an earlier delivery may have applied some of the elements.
     """
 
     updates: Sequence[Update]
@@ -107,6 +119,8 @@ class Elements(NamedTuple):
     outdated: AbstractSet[int] = frozenset()
     message_delta: QuadDelta | None = None
     content_digest: str = ""
+    declared: Sequence[DeclaredReading] = ()
+    may_be_applied: bool = False
 
     @property
     def is_batch(self) -> bool:

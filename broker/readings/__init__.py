@@ -11,7 +11,8 @@ let them see the same states however the readings are packed into messages, and 
    the journal record (`elements.py`).
 3. **One write never holds two new readings of the same value.** A batch is cut before such a message, and a message is
    split into *steps*, one for each moment, in the order of time (`steps.py`). The short form always does so, and an
-   `update` if an alarm rule can read it.
+   `update` if an alarm rule can read it. In the short form, the uploads of a batch share their steps. `planned.py`
+   finds the new readings of any update, and `declared.py` those of the short form without planning it.
 4. **If an alarm rule relates several readings, one write spans at most a second of their times.** Otherwise that rule
    would miss the states in between. Such a row is as new as its newest reading (`automation/alarms/shape.py`).
 5. **Updates of one sensor do not overtake each other, and wait until the rules have judged the last one.** The store

@@ -12,7 +12,7 @@ The core does not wait for a deferred update. `broker/engine/input_writes.py` co
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Protocol
 
@@ -22,9 +22,9 @@ from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, QuadDe
 from triplewire.broker.update.effects import Effect
 
 from .elements import ElementPlan
-from .lateness import Slot, list_slots
+from .lateness import Slot
 from .step_keys import Progress
-from .steps import MAX_RELATED_SPAN, Readings, list_messages
+from .steps import MAX_RELATED_SPAN, Readings, WriteDivider, list_messages
 
 log = logging.getLogger("triplewire.broker.automation")
 
@@ -52,54 +52,66 @@ class InputOrder:
         rules: The alarm rules in force, or None if there are none.
     """
 
-    def __init__(self, view_asserted_quads: Callable[[], Container[Quad]]) -> None:
+    def __init__(self) -> None:
         self.rules: AlarmRules | None = None
         self._has_warned = False
-        self._view_asserted_quads = view_asserted_quads
         self._slots_by_claim: dict[Claim, set[Slot]] = {}
 
-    def find_deferral(self, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> Deferral | None:
-        """Return why an update must not be written now, or None. `delta` is that of `plan` with its consequences."""
+    def find_deferral(self, readings: Readings) -> Deferral | None:
+        """Return why a planned update must not be written now, or None."""
+        elements = readings.elements
         if elements.claim is None:
             return None
-        deferral: Deferral | None = self._wait_for_earlier_updates(elements, plan)
+        deferral: Deferral | None = self._wait_for_earlier_updates(readings)
         if deferral is None and elements.splitting is not Splitting.NEVER and len(elements.updates) > 1:
-            max_span = self._find_max_span(elements, plan)
-            if max_span is MAX_RELATED_SPAN or self._may_hide_reading(elements, delta):
-                deferral = self._split(elements, plan, delta, max_span)
-        if deferral is None and self._are_rules_behind() and self._can_rules_read(delta):
+            max_span = self._find_max_span(readings)
+            if max_span is MAX_RELATED_SPAN or self._may_hide_reading(elements, readings.delta):
+                deferral = self._split(readings, max_span)
+        if deferral is None and self._are_rules_behind() and self._can_rules_read(readings.delta):
             deferral = Wait((), self._are_rules_behind)
         if deferral is not None:
-            self._register(elements, plan)
+            self._register(readings)
         return deferral
 
-    def propose_cuts(self, batch: Elements, plan: ElementPlan) -> BatchCuts:
-        """Return the parts of a batch that is only a trial, because its messages cannot share an idempotency key."""
-        readings = Readings(batch, plan.effects, self._view_asserted_quads(), self._find_max_span(batch, plan))
-        return BatchCuts(readings.cut_batch(), may_reorder=not self._do_rules_relate(plan))
+    def find_early_deferral(self, readings: Readings) -> Deferral | None:
+        """Return why an update that is not yet planned must wait or be divided, or None."""
+        deferral = self._wait_for_earlier_updates(readings) or self._split(readings, self._find_max_span(readings))
+        if deferral is not None:
+            self._register(readings)
+        return deferral
 
-    def resume(self, rest: Elements, plan: ElementPlan, delta: QuadDelta, progress: Progress) -> Deferral:
+    def propose_cuts(self, batch: Readings) -> BatchCuts:
+        """Return the parts of a batch that is only a trial, because its messages cannot share an idempotency key."""
+        may_reorder = not self._do_rules_relate(batch)
+        new_readings = batch.find_new(may_be_repeated=False).by_index
+        divider = WriteDivider(batch.elements, new_readings, self._find_max_span(batch))
+        if may_reorder and divider.can_merge_batch():
+            return BatchCuts(divider.cut_between_sensors(), may_reorder)
+        return BatchCuts(divider.cut_batch(), may_reorder)
+
+    def resume(self, rest: Readings, progress: Progress) -> Deferral:
         """Return how to continue with the `rest` of an interrupted message."""
-        wait = self._wait_for_earlier_updates(rest, plan)
-        self._register(rest, plan)
+        wait = self._wait_for_earlier_updates(rest)
+        self._register(rest)
         if wait is not None:
             return wait
-        readings = Readings(rest, plan.effects, self._view_asserted_quads())
+        new_readings, outdated = rest.find_new(may_be_repeated=False)
         indexes = progress.remaining_indexes
-        steps = [[indexes[position] for position in step] for step in readings.split_into_steps()]
-        return Steps(steps, {indexes[position] for position in readings.outdated}, delta, progress.last_number)
+        positions = WriteDivider(rest.elements, new_readings, timedelta()).split_into_steps()
+        steps = [[indexes[position] for position in step] for step in positions]
+        return Steps(steps, {indexes[position] for position in outdated}, rest.delta, progress.last_number)
 
-    def _register(self, elements: Elements, plan: ElementPlan) -> None:
-        claim = elements.claim
+    def _register(self, readings: Readings) -> None:
+        claim = readings.elements.claim
         if claim is not None and not claim.is_registered:
             claim.is_registered = True
-            self._slots_by_claim[claim] = _collect_slots(elements, plan)
+            self._slots_by_claim[claim] = readings.collect_slots()
 
-    def _wait_for_earlier_updates(self, elements: Elements, plan: ElementPlan) -> Wait | None:
-        if not self._slots_by_claim or elements.claim in self._slots_by_claim:  # then it has waited already
+    def _wait_for_earlier_updates(self, readings: Readings) -> Wait | None:
+        if not self._slots_by_claim or readings.elements.claim in self._slots_by_claim:  # then it has waited already
             return None
         self._slots_by_claim = {claim: slots for claim, slots in self._slots_by_claim.items() if not claim.is_released}
-        own_slots = _collect_slots(elements, plan) if self._slots_by_claim else set()
+        own_slots = readings.collect_slots() if self._slots_by_claim else set()
         earlier = [claim for claim, slots in self._slots_by_claim.items() if not slots.isdisjoint(own_slots)]
         return Wait(earlier, self._are_rules_behind) if earlier else None
 
@@ -110,13 +122,14 @@ class InputOrder:
     def _can_rules_read(self, delta: QuadDelta) -> bool:
         return self.rules is not None and self.rules.can_read(delta)
 
-    def _do_rules_relate(self, plan: ElementPlan) -> bool:
-        return self.rules is not None and self.rules.relates_readings(plan.effects)
+    def _do_rules_relate(self, readings: Readings) -> bool:
+        return self.rules is not None and self.rules.relates_readings(readings.effects)
 
-    def _find_max_span(self, elements: Elements, plan: ElementPlan) -> timedelta:
-        """Return the span of one write, which is unlimited if that makes no difference to these elements."""
-        is_long = bool(elements.times) and max(elements.times) - min(elements.times) > MAX_RELATED_SPAN
-        return MAX_RELATED_SPAN if is_long and self._do_rules_relate(plan) else timedelta.max
+    def _find_max_span(self, readings: Readings) -> timedelta:
+        """Return the span of one write, which is unlimited if that makes no difference to these readings."""
+        times = readings.elements.times
+        is_long = bool(times) and max(times) - min(times) > MAX_RELATED_SPAN
+        return MAX_RELATED_SPAN if is_long and self._do_rules_relate(readings) else timedelta.max
 
     def _may_hide_reading(self, elements: Elements, delta: QuadDelta) -> bool:
         """Rule out the usual update cheaply, and those in which a reading may hide another."""
@@ -135,16 +148,14 @@ class InputOrder:
             )
         return bool(elements.times) and self._can_rules_read(delta)
 
-    def _split(self, elements: Elements, plan: ElementPlan, delta: QuadDelta, max_span: timedelta) -> Deferral | None:
-        readings = Readings(elements, plan.effects, self._view_asserted_quads(), max_span)
-        if elements.is_batch:
-            sizes = readings.cut_batch()
-            return BatchCuts(sizes) if len(sizes) > 1 else None
-        readings.drop_repeated_moments()
-        if readings.needs_steps(range(len(elements.updates))):
-            return Steps(readings.split_into_steps(), readings.outdated, delta)
-        return None
-
-
-def _collect_slots(elements: Elements, plan: ElementPlan) -> set[Slot]:
-    return {slot for pair in zip(plan.effects, elements.times, strict=False) for slot in list_slots(*pair)}
+    def _split(self, readings: Readings, max_span: timedelta) -> BatchCuts | Steps | None:
+        elements = readings.elements
+        new_readings, outdated = readings.find_new(may_be_repeated=not elements.is_batch)
+        divider = WriteDivider(elements, new_readings, max_span)
+        if not elements.is_batch:
+            needs_steps = divider.needs_steps(range(len(elements.updates)))
+            return Steps(divider.split_into_steps(), outdated, readings.delta) if needs_steps else None
+        if divider.can_merge_batch():
+            return Steps(divider.merge_batch(), outdated, readings.delta)
+        sizes = divider.cut_batch()
+        return BatchCuts(sizes) if len(sizes) > 1 else None

@@ -1,31 +1,62 @@
-"""Where a write ends: the cuts of a batch, and the steps of a message.
+"""Where a write ends: the cuts of a batch, and the steps of a message or of a batch of uploads.
 
-The rules of the package are applied to the quads that the elements name when they are planned, so it does not matter
-how an update finds its sensor. A *sensor* is a subject that gets the element's time, and a *value* is a property of
-that subject which some element replaces. A reading is *new* unless it is late.
+`WriteDivider._divide` is the only function that decides this, so that no way of packing readings escapes a rule.
 
-A feed repeats its past in each document. Of a sensor without a stored time, it therefore has only these new readings:
-the newest one, and those that are later than all stored times of the feed's other sensors.
+In the short form, the uploads of a batch share their steps. Their moments are merged by time, so that the dataset only
+passes through states that have existed. Such steps leave no receipts, and only the last has the batch's key. After a
+kill, the messages come again, and the readings that were applied are then late, or equal to the stored ones. That is
+harmless only because a reading in the short form does nothing but replace its predecessor.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from datetime import datetime, timedelta
 from itertools import accumulate, groupby, pairwise
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, Protocol
 
-from pyoxigraph import Quad
-
-from triplewire.broker.model import Elements, Splitting
+from triplewire.broker.model import Elements, QuadDelta, Splitting
 from triplewire.broker.update.effects import Effect
 
-from .lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
+from .lateness import Slot
 
 MAX_RELATED_SPAN = timedelta(seconds=1)  # of the readings in one write, if a rule relates several
+MAX_LATE_READINGS_PER_STEP = 200  # they change nothing, so only the time for which other clients wait matters
 
-_Values: TypeAlias = dict[Slot, set[Any]]  # the objects that each property gets
+
+class NewReading(NamedTuple):
+    """What an element puts into each place whose value it replaces, and the subjects that it describes."""
+
+    values: Mapping[Any, object]
+    subjects: Collection[Hashable]
+
+
+class NewReadings(NamedTuple):
+    """The new readings by the indexes of their elements, and the elements that count as late without being so."""
+
+    by_index: Mapping[int, NewReading]
+    outdated: AbstractSet[int]
+
+
+class Readings(Protocol):
+    """What the store knows about some elements before it writes them."""
+
+    elements: Elements
+
+    @property
+    def effects(self) -> Sequence[Effect]:
+        """The effects of the elements, or examples with the same subjects and properties."""
+
+    @property
+    def delta(self) -> QuadDelta:
+        """The net change of the elements, or an example with the same subjects and properties."""
+
+    def collect_slots(self) -> set[Slot]:
+        """Return the slots into which the elements put their times."""
+
+    def find_new(self, *, may_be_repeated: bool) -> NewReadings:
+        """Compare the elements with the dataset. With `may_be_repeated`, they are one message that may be applied."""
 
 
 def list_messages(elements: Elements) -> list[range]:
@@ -39,139 +70,105 @@ def sort_by_time(elements: Elements) -> list[int]:
     return sorted(range(len(elements.times)), key=elements.times.__getitem__)
 
 
-class Readings:
-    """The new readings among some elements, whose `effects` are those of running them all on `store`, in order.
+class WriteDivider:
+    """The division of some elements into writes, in each of which the new readings are at most `max_span` apart."""
 
-    `max_span` is the longest time between two new readings of one write.
-
-    Attributes:
-        outdated: The indexes of the elements that are not new, although no stored time makes them late.
-    """
-
-    def __init__(
-        self, elements: Elements, effects: Sequence[Effect], store: Container[Quad], max_span: timedelta = timedelta.max
-    ) -> None:
-        self.outdated: set[int] = set()
+    def __init__(self, elements: Elements, new_readings: Mapping[int, NewReading], max_span: timedelta) -> None:
         self._elements = elements
-        self._effects = effects
-        self._store = store
         self._max_span = max_span
-        deleted = {quad for effect in effects for quad in effect.deleted}
-        self._replaced = set(map(_get_slot, deleted))
-        self._new_values: dict[int, _Values] = {}  # by the index of the element
-        if elements.times:
-            self._find_new_readings(filter(store.__contains__, deleted))
-        else:
-            for index, effect in enumerate(effects):
-                self._new_values[index] = self._collect_values(effect.inserted)
+        self._is_short_form = elements.splitting is Splitting.ALWAYS
+        self._messages = list_messages(elements)
+        self._values = {index: reading.values for index, reading in new_readings.items()}
+        if self._is_short_form:  # a device's moments stay apart, even if they have different quantities
+            for number, message in enumerate(self._messages):
+                for index in filter(new_readings.__contains__, message if len(message) > 1 else ()):
+                    moments = {(number, subject): elements.times[index] for subject in new_readings[index].subjects}
+                    self._values[index] = {**self._values[index], **moments}
 
-    def _find_new_readings(self, stored_quads: Iterable[Quad]) -> None:
-        times = self._elements.times
-        horizon = compute_horizon()
-        # An observation has a slot too, but nothing replaces it.
-        slots = [self._replaced.intersection(list_slots(*pair)) for pair in zip(self._effects, times, strict=True)]
-        newest = _find_newest(((slot, times[index]) for index, own in enumerate(slots) for slot in own), horizon)
-        stored = _find_newest((pair for pair in list_times(stored_quads) if pair[0] in newest), horizon)
-        last_document_time = max(stored.values(), default=horizon)
-        for index, (time, own_slots) in enumerate(zip(times, slots, strict=True)):
-            stored_time = min((stored.get(slot, NO_TIME) for slot in own_slots), default=NO_TIME)
-            if time < stored_time:
-                continue
-            if self._elements.repeats_past:
-                if time == stored_time or time > horizon:
-                    continue
-                newest_time = min((newest[slot] for slot in own_slots), default=time)
-                if stored_time == NO_TIME and time < newest_time and time <= last_document_time:
-                    self.outdated.add(index)
-                    continue
-            sensors = {subject for subject, _, _ in own_slots}
-            quads = (quad for quad in self._effects[index].inserted if quad.subject in sensors)
-            self._new_values[index] = self._collect_values(quads)
-
-    def _collect_values(self, quads: Iterable[Quad]) -> _Values:
-        values: _Values = defaultdict(set)
-        for quad in quads:
-            if (slot := _get_slot(quad)) in self._replaced:
-                values[slot].add(quad.object)
-        return values
-
-    def drop_repeated_moments(self) -> None:
-        """Treat a message's earlier values at a sensor's stored time as outdated, if the last one is stored."""
-        last_values: dict[tuple[datetime, frozenset[Slot]], _Values] = {}
-        for index, values in reversed(list(self._new_values.items())):
-            last = last_values.setdefault((self._elements.times[index], frozenset(values)), values)
-            if last != values and self._is_stored(last):
-                del self._new_values[index]
-                self.outdated.add(index)
-
-    def _is_stored(self, values: _Values) -> bool:
-        return all(Quad(*slot[:2], term, slot[2]) in self._store for slot, terms in values.items() for term in terms)
-
-    def _divide_into_writes(self, units: Iterable[Sequence[int]], max_span: timedelta) -> list[list[Sequence[int]]]:
+    def _divide(self, units: Iterable[Sequence[int]], max_span: timedelta) -> list[list[Sequence[int]]]:
         """Group consecutive units, which are the indexes of elements that stay together, into the fewest writes."""
+        times = self._elements.times
         writes: list[list[Sequence[int]]] = [[]]
-        written: _Values = {}
-        bounds: list[datetime] = []  # the first and the last time in the last write
+        written: dict[Any, object] = {}
+        bounds: list[datetime] = []  # the first and the last time of the new readings in the last write
+        late_count = 0
         for unit in units:
-            new_indexes = [index for index in unit if index in self._new_values]
-            times = [self._elements.times[index] for index in new_indexes] if self._elements.times else []
-            is_too_long = bool(bounds and times) and max(*bounds, *times) - min(*bounds, *times) > max_span
-            if is_too_long or any(self._hides(index, written) for index in new_indexes):
+            new_indexes = [index for index in unit if index in self._values]
+            new_times = [times[index] for index in new_indexes] if times else []
+            if new_indexes:
+                is_too_long = bool(bounds) and max(*bounds, *new_times) - min(*bounds, *new_times) > max_span
+                must_end = is_too_long or any(self._hides(index, written) for index in new_indexes)
+            else:
+                is_full = self._is_short_form and late_count >= MAX_LATE_READINGS_PER_STEP
+                must_end = is_full and bool(unit) and times[unit[0]] not in bounds  # which would split a moment
+            if must_end:
                 writes.append([])
                 written = {}
                 bounds = []
+                late_count = 0
             writes[-1].append(unit)
-            if times:
-                bounds = [min(bounds + times), max(bounds + times)]
+            late_count += len(unit) - len(new_indexes)
+            if new_times:
+                bounds = [min(bounds + new_times), max(bounds + new_times)]
             for index in new_indexes:
-                written |= self._new_values[index]
+                written.update(self._values[index])
         return writes
 
-    def _hides(self, index: int, written: _Values) -> bool:
+    def _hides(self, index: int, written: Mapping[Any, object]) -> bool:
         """Check whether a new element would hide one of the values that the same write has so far."""
-        return any(written.get(slot, objects) != objects for slot, objects in self._new_values[index].items())
+        return any(written.get(place, value) != value for place, value in self._values[index].items())
 
     def needs_steps(self, message: range) -> bool:
         """Check whether the elements of one message must not be one write."""
-        if len(message) < 2:
-            return False
-        if len(self._divide_into_writes(zip(message), self._max_span)) > 1:
-            return True
-        return self._elements.splitting is Splitting.ALWAYS and self._has_subject_with_two_moments(message)
-
-    def _has_subject_with_two_moments(self, message: range) -> bool:
-        time_by_subject: dict[object, datetime] = {}
-        for index in filter(self._new_values.__contains__, message):
-            time = self._elements.times[index]
-            for quad in self._effects[index].inserted:
-                if time_by_subject.setdefault(quad.subject, time) != time:
-                    return True
-        return False
+        return len(message) > 1 and len(self._divide(zip(message), self._max_span)) > 1
 
     def split_into_steps(self) -> list[list[int]]:
-        """Return the indexes of each step's elements. An element that is not new begins no step."""
-        writes = self._divide_into_writes(zip(sort_by_time(self._elements)), timedelta())
-        return [[index for (index,) in write] for write in writes]
+        """Return the indexes of the elements in each step of one message, which has a step for each moment."""
+        return _flatten(self._divide(zip(sort_by_time(self._elements)), timedelta()))
 
     def cut_batch(self) -> list[int]:
         """Return the numbers of consecutive messages that can share a write. A message that needs steps stays alone."""
         sizes: list[int] = []
-        for are_alone, messages in groupby(list_messages(self._elements), self.needs_steps):
+        for are_alone, messages in groupby(self._messages, self.needs_steps):
             if are_alone:
                 sizes += [1 for _ in messages]
             else:
-                sizes += map(len, self._divide_into_writes(messages, self._max_span))
+                sizes += map(len, self._divide(messages, self._max_span))
         return sizes
 
+    def cut_between_sensors(self) -> list[int]:
+        """Return the numbers of consecutive messages that have no sensor in common, and so can go in any order."""
+        sizes = [0]
+        places: set[object] = set()
+        for message in self._messages:
+            own_places = {place for index in message for place in self._values.get(index, ())}
+            if not places.isdisjoint(own_places):
+                sizes.append(0)
+                places.clear()
+            sizes[-1] += 1
+            places |= own_places
+        return sizes
 
-def _get_slot(quad: Quad) -> Slot:
-    return quad.subject, quad.predicate, quad.graph_name
+    def can_merge_batch(self) -> bool:
+        """Check whether a batch has an upload, and whether its messages would do no harm if they came again."""
+        if not (self._is_short_form and any(map(self.needs_steps, self._messages))):
+            return False
+        first_values: dict[tuple[object, datetime], object] = {}
+        for index, values in self._values.items():
+            for place, value in values.items():
+                if first_values.setdefault((place, self._elements.times[index]), value) != value:
+                    return False  # the first of two values for one time would return
+        return True
+
+    def merge_batch(self) -> list[list[int]]:
+        """Return the indexes of the elements in each step that the messages of a batch share."""
+        times = self._elements.times
+        moments: dict[tuple[datetime, int], list[int]] = {}
+        for number, message in enumerate(self._messages):
+            for index in message:
+                moments.setdefault((times[index], number), []).append(index)
+        return _flatten(self._divide([moments[key] for key in sorted(moments)], self._max_span))
 
 
-def _find_newest(times: Iterable[tuple[Slot, datetime]], horizon: datetime) -> dict[Slot, datetime]:
-    """Return the newest plausible time of each slot that has one."""
-    newest: dict[Slot, datetime] = {}
-    for slot, time in times:
-        if newest.get(slot, time) <= time <= horizon:
-            newest[slot] = time
-    return newest
+def _flatten(writes: Iterable[Iterable[Sequence[int]]]) -> list[list[int]]:
+    return [[index for unit in write for index in unit] for write in writes]

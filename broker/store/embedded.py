@@ -33,6 +33,7 @@ from triplewire.broker.model import (
     QuadMatcher,
     Query,
     SnapshotPurpose,
+    Splitting,
     Steps,
     Update,
     VariableValues,
@@ -42,9 +43,12 @@ from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
+from triplewire.broker.readings.declared import DeclaredReadings
 from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.input_order import InputOrder
+from triplewire.broker.readings.planned import PlannedReadings
 from triplewire.broker.readings.step_keys import Progress
+from triplewire.broker.readings.steps import Readings
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.update.combined import select_elements
@@ -96,7 +100,7 @@ class EmbeddedStore:
         self.now_ns = 0
         self._limits = limits
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
-        self.input_order = InputOrder(self.derivers.view_asserted_quads)
+        self.input_order = InputOrder()
         self.figure_supply = FigureSupply(dataset, reader_pool)
         self.set_sparql_config(sparql_config)
 
@@ -190,9 +194,15 @@ class EmbeddedStore:
         rights = update.rights
         if progress := self.idempotency_tracker.find_progress(update):
             raise WriteDeferred(self._plan_remaining_steps(update, elements, progress))
+        if (declared := self._find_declared_readings(update, elements)) is not None:
+            if elements.is_trial:
+                raise WriteDeferred(self.input_order.propose_cuts(declared))
+            if (deferral := self.input_order.find_early_deferral(declared)) is not None:
+                raise WriteDeferred(deferral)
         plan, delta = self._plan_elements(update)
+        readings = PlannedReadings(elements, plan.effects, delta, self.derivers.view_asserted_quads)
         if elements.is_trial and elements.is_batch:
-            raise WriteDeferred(self.input_order.propose_cuts(elements, plan))
+            raise WriteDeferred(self.input_order.propose_cuts(readings))
         _check_must_change(update, delta)
         if elements.is_trial or (elements.must_match and ElementOutcome.UNMATCHED in plan.outcomes):
             self.derivers.check_violations(delta, rights)
@@ -200,7 +210,7 @@ class EmbeddedStore:
                 plan.outcomes
             )
             before_write(delta)
-        elif (deferral := self.input_order.find_deferral(elements, plan, delta)) is not None:
+        elif (deferral := self.input_order.find_deferral(readings)) is not None:
             if isinstance(deferral, Steps):  # a refusal must come before the first step
                 before_write(delta)
                 self.derivers.check_violations(delta, rights)
@@ -209,6 +219,14 @@ class EmbeddedStore:
             delta = self._add_late_marks(update, elements, plan, delta)
             self._write_delta(delta, before_write, update)
         return delta
+
+    def _find_declared_readings(self, update: Update, elements: Elements) -> DeclaredReadings | None:
+        """Return the readings of an update that can be divided before it is planned, or None."""
+        if elements.splitting is Splitting.NEVER or (elements.is_trial and not elements.is_batch):
+            return None
+        if self.derivers.validator is not None or update.rights != ALL_RIGHTS:
+            return None
+        return DeclaredReadings(elements, self.match_quads) if DeclaredReadings.can_handle(elements) else None
 
     def _add_late_marks(self, update: Update, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> QuadDelta:
         """Extend a delta by the notes from which alarm rules judge its late readings, even after a kill."""
@@ -231,7 +249,11 @@ class EmbeddedStore:
             raise UpdateAlreadyApplied(None, was_graph_created=False, created_graph_iri="")
         rest = select_elements(update, elements, progress.remaining_indexes)
         assert rest.elements is not None
-        return self.input_order.resume(rest.elements, *self._plan_elements(rest), progress)
+        readings: Readings | None = self._find_declared_readings(rest, rest.elements)
+        if readings is None:
+            plan, delta = self._plan_elements(rest)
+            readings = PlannedReadings(rest.elements, plan.effects, delta, self.derivers.view_asserted_quads)
+        return self.input_order.resume(readings, progress)
 
     def write_quads(
         self,

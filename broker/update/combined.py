@@ -40,11 +40,12 @@ def build_element_update(elements: Elements, idempotency_key: str = "", author: 
 
 
 def select_elements(request: Update, elements: Elements, indexes: Sequence[int]) -> Update:
-    """Return a copy of `request` for some of the elements of one message, which must have times."""
+    """Return a copy of `request` for some of its elements, which must have times."""
     selection = elements._replace(
         updates=[elements.updates[index] for index in indexes],
         times=[elements.times[index] for index in indexes],
         message_sizes=(),
+        declared=[elements.declared[index] for index in indexes] if elements.declared else (),
         outdated={position for position, index in enumerate(indexes) if index in elements.outdated},
     )
     return replace(request, sparql=combine_updates(selection.updates).sparql, elements=selection)
@@ -67,20 +68,27 @@ def combine_updates(updates: Sequence[Update], before: Update | None = None) -> 
         return updates[0]
     texts = [update.sparql for update in updates]
     first = texts[0]
-    first_tokens = list(tokens(first, end_of_declarations(first)))
-    # No value is filled into the prologue or after the last operation, so those parts are the same in each update.
-    start = first_tokens[0].start_offset
-    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
     split_texts = [text for text in texts if isinstance(text, SplitUpdateText)]
     is_split = len(split_texts) == len(texts)
-    # No value of a split text is a blank node, so each has as many labels as the first.
-    label_count = sum(token.kind == "bnode" for token in first_tokens) if is_split else 0
+    start, tail, label_count = _measure_text(first)
+    if not is_split:  # only the values of a split text are never blank nodes
+        label_count = 0
     combined = first[:start] + " ;\n".join(
         [_rename_blank_nodes(text[start : len(text) - tail], number, label_count) for number, text in enumerate(texts)]
     )
     if is_split:
         combined = SplitUpdateText(combined, [operation for text in split_texts for operation in text.operations])
     return replace(updates[0], sparql=combined)
+
+
+def _measure_text(text: str) -> tuple[int, int, int]:
+    """Return the lengths of the prologue and of what follows the last operation, and the number of blank node labels.
+
+    No value is filled into those two parts, so they are the same in each update from one template.
+    """
+    all_tokens = list(tokens(text, end_of_declarations(text)))
+    end = all_tokens[-2 if all_tokens[-1].text == ";" else -1].end_offset
+    return all_tokens[0].start_offset, len(text) - end, sum(token.kind == "bnode" for token in all_tokens)
 
 
 def _rename_blank_nodes(text: str, number: int, min_label_count: int) -> str:

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack, closing
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from itertools import product
 from pathlib import Path
 
@@ -25,6 +25,7 @@ from support.webhooks import WebhookServer
 
 SENSORS = 2000
 HOT_SENSORS = range(7, SENSORS, 500)
+READING_INTERVAL = timedelta(seconds=10)
 # The number of messages, the readings in each, and the seconds between messages.
 PHASES = {
     "first readings": (SENSORS, 1, 0),
@@ -57,16 +58,21 @@ def start_site(stack, name, executable, arguments):
     return broker
 
 
-def send_messages(publisher, rng, count, size, interval_s):
+def send_messages(publisher, phase, clocks):
+    """Send the messages of a phase. `clocks` has the time of each sensor's last reading."""
+    rng = random.Random(phase)
+    count, size, interval_s = PHASES[phase]
     started_at = time.monotonic()
     for number in range(count):
         time.sleep(max(started_at + number * interval_s - time.monotonic(), 0))
         sensor = number % SENSORS
         base = 35 if sensor in HOT_SENSORS else 15 + sensor % 100 / 10
-        readings = [
-            {"sensor": sensor, "value": round(base + rng.random(), 2), "time": datetime.now(UTC).isoformat()}
-            for _ in range(size)
-        ]
+        readings = []
+        for _ in range(size):
+            clocks[sensor] += READING_INTERVAL
+            readings.append(
+                {"sensor": sensor, "value": round(base + rng.random(), 2), "time": clocks[sensor].isoformat()}
+            )
         publisher.publish("readings", json.dumps(readings), qos=1)
     publisher.publish("readings", "[]", qos=1)
 
@@ -95,8 +101,10 @@ def test_reports_cpu_time_of_a_reading(tmp_path, mosquitto):
 
         table = BenchmarkTable("CPU ms for each reading", "arrival", *(broker.name for broker in brokers), "floor")
         message_count, before_ms = 0, []
-        for phase, (count, size, interval_s) in PHASES.items():
-            send_messages(publisher, random.Random(phase), count, size, interval_s)
+        start = datetime.now(UTC) - timedelta(hours=1)
+        clocks = [start + READING_INTERVAL * sensor / SENSORS for sensor in range(SENSORS)]
+        for phase, (count, size, _) in PHASES.items():
+            send_messages(publisher, phase, clocks)
             message_count += count + 1
             after_ms = []
             for broker in brokers:

@@ -112,6 +112,7 @@ def publish_all(mosquitto, messages):
         ("lookup", packed.pack_as_uploads, 1),
         ("long", packed.pack_as_uploads, 200),
         ("short", packed.pack_as_uploads, 200),
+        ("short", packed.pack_by_device, 200),
     ],
 )
 def test_mqtt(tmp_path, mosquitto, form, pack, batch):

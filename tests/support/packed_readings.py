@@ -83,6 +83,17 @@ def pack_as_uploads(rng, readings, sizes=(1, 1, 1, 2, 9, 40)):
     return messages
 
 
+def pack_by_device(rng, readings):
+    """Return the uploads of each sensor, which cover about the same periods as those of the others."""
+    size = 12 * len(SENSORS)
+    periods = [readings[start : start + size] for start in range(0, len(readings), size)]
+    return [
+        [each for each in period if each["id"] == sensor]
+        for period in periods
+        for sensor in rng.sample(SENSORS, len(SENSORS))
+    ]
+
+
 def pack_as_feed(rng, readings):
     """Return overlapping documents, each with its newest reading first."""
     ends = [len(SENSORS)]

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import ElementOutcome, Update, UpdateResult
+from triplewire.broker.model import DeclaredReading, ElementOutcome, Update, UpdateResult
 from triplewire.gates.connectors.message import InputMessage
 
 from .paths import MessagePathContext
@@ -27,6 +27,7 @@ class Element:
         time: The time of the reading, in the short form or with `newest_by`.
         reason: The reason why the element is *left out*: skipped, refused or unmatched. Otherwise it is empty.
         is_set_aside: Whether the element has been stored for a retry.
+        declared: In the short form, what the update replaces.
     """
 
     context: MessagePathContext
@@ -36,6 +37,7 @@ class Element:
     outcome: ElementOutcome | None = None
     reason: str = ""
     is_set_aside: bool = False
+    declared: DeclaredReading | None = None
 
     def leave_out(self, outcome: ElementOutcome, reason: str) -> None:
         """Decide that the element is not applied."""

@@ -18,7 +18,7 @@ from itertools import islice
 
 from triplewire.broker.config import Config, InputConfig
 from triplewire.broker.config.short_form import get_base
-from triplewire.broker.model import ElementOutcome, Update
+from triplewire.broker.model import DeclaredReading, ElementOutcome, Update
 from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
@@ -183,7 +183,8 @@ class ShortForm:
             }
             error = report.error or finding.error
             if error is None:
-                element.update = self._fill_update(report, finding)
+                element.declared = self._declare(report, finding)
+                element.update = self._fill_update(element.declared, report, finding)
             results.append((element, error))
         return results
 
@@ -195,12 +196,16 @@ class ShortForm:
         name = quantity_name if key is None else f"{key}.{quantity_name}"
         return MessagePathContext(context.message, context.json_document, context.current_json_element, name)
 
-    def _fill_update(self, report: _Report, finding: Finding) -> Update:
+    def _declare(self, report: _Report, finding: Finding) -> DeclaredReading:
         segment = encode_iri_part(finding.name)
+        content = type(finding.value), finding.value, finding.unit  # because True equals 1
+        return DeclaredReading(self._base, report.sensor, f"{report.sensor}/{segment}", self._base + segment, content)
+
+    def _fill_update(self, declared: DeclaredReading, report: _Report, finding: Finding) -> Update:
         values = {
-            "sensor": report.sensor,
-            "reading": f"{report.sensor}/{segment}",
-            "property": self._base + segment,
+            "sensor": declared.sensor,
+            "reading": declared.node,
+            "property": declared.quantity,
             "value": finding.value,
             "time": report.time,
         }

@@ -104,7 +104,8 @@ def _build_request(
 ) -> Elements:
     updates = [element.update for element in elements if element.update is not None]
     times = [element.time for element in elements if element.time is not None]
-    return Elements(updates, before, times, must_match, message_sizes=message_sizes)
+    declared = [element.declared for element in elements if element.declared is not None]
+    return Elements(updates, before, times, must_match, message_sizes=message_sizes, declared=declared)
 
 
 def _assign_outcomes(elements: Sequence[Element], result: UpdateResult | None, *, must_match: bool) -> bool:

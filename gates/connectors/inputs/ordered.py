@@ -36,6 +36,8 @@ from .refusals import build_refusal
 from .settings import InputSettings
 from .submission import SettingsReplaced, UpdateSubmitter
 
+_MAX_ELEMENTS_OF_UPLOADS = 4000  # the core divides a batch in one job
+
 
 class OrderedApplier:
     """A `DeliveryApplier` that recognizes a redelivered message by its delivery ID."""
@@ -258,14 +260,19 @@ def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delive
     A message that may have been applied stays alone, since its neighbors may not have been.
     """
     batch: list[Delivery] = []
-    update_count = 0
+    update_count = element_count = 0
     for delivery in deliveries:
         if update_count >= max_updates:
             break
         if delivery.state is not DeliveryState.PENDING:
             continue
-        update_count += len(_get_converted(delivery).elements) or 1
-        if batch and (update_count > max_updates or delivery.may_be_applied or batch[0].may_be_applied):
+        elements = _get_converted(delivery).elements
+        element_count += len(elements)
+        # The uploads of the short form share their steps, each of which has one reading of a value.
+        nodes = {element.declared.node for element in elements if element.declared is not None}
+        update_count += len(nodes) or len(elements) or 1
+        is_too_large = update_count > max_updates or element_count > max(max_updates, _MAX_ELEMENTS_OF_UPLOADS)
+        if batch and (is_too_large or delivery.may_be_applied or batch[0].may_be_applied):
             break
         batch.append(delivery)
     return batch

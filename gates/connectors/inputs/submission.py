@@ -75,7 +75,10 @@ class UpdateSubmitter:
         own_keys = [[each.idempotency_key or next(self._temporary_keys) for each in batch] for batch in batches]
         keys = [_find_key(batch) or own[-1] for batch, own in zip(batches, own_keys, strict=True)]
         series = UpdateSeries(
-            [self._writes.build_update(key, elements) for (_, elements), key in zip(requests, keys, strict=True)]
+            [
+                self._writes.build_update(key, _mark_repeat(*request))
+                for request, key in zip(requests, keys, strict=True)
+            ]
         )
         async with self._settings.hold() as settings:
             if settings is not batches[0][0].converted_with:
@@ -152,7 +155,7 @@ class UpdateSubmitter:
                 raise SettingsReplaced
             started_at = time.monotonic()
             try:
-                return await self._writes.submit(key, elements)
+                return await self._writes.submit(key, _mark_repeat(batch, elements))
             except UpdateTimedOut:
                 now = time.monotonic()
                 self._cooldown_ends_at = now + (now - started_at)
@@ -165,6 +168,10 @@ class UpdateSubmitter:
     def _forget_timeouts(self, _: InputSettings) -> None:
         self._timeout_count = 0
         self._cooldown_ends_at = 0.0
+
+
+def _mark_repeat(batch: Sequence[Delivery], elements: Elements) -> Elements:
+    return elements._replace(may_be_applied=True) if batch[0].may_be_applied else elements
 
 
 def _find_key(batch: Sequence[Delivery]) -> str:

@@ -21,12 +21,19 @@ from support.scheduling import Inbox
 from support.waiting import until
 
 from triplewire.broker.automation import rule_watch, runner
-from triplewire.broker.config import Config, build_section
+from triplewire.broker.config import Config, InputConfig, build_section
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, StoreError, ValidationFailed
-from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
+from triplewire.broker.model import BatchCuts, Claim, ClockTick, Query, Splitting, SubscribeRequest, Update
+from triplewire.broker.readings import steps
+from triplewire.broker.readings.declared import DeclaredReadings
+from triplewire.broker.store import planning
 from triplewire.broker.update import overlay, pieces
+from triplewire.broker.update.combined import build_element_update
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
+from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
+from triplewire.gates.connectors.inputs.application import build_request
+from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.post import Post
 
 NOW_MINUTE = 1000
@@ -322,17 +329,90 @@ async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
         assert max(map(len, changes())) == 3
 
 
-async def test_upload_in_a_batch_keeps_its_steps_apart_from_the_next_message(mosquitto):
-    input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 200}
-    bodies = []
-    for number in range(5):
-        bodies += [build_series(1, 2, sensor=f"a{number}"), build_series(3, sensor=f"b{number}")]
+async def test_uploads_in_a_batch_share_their_writes_and_survive_a_failure(mosquitto):
+    input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 3}
+    bodies = [
+        build_series(*range(10 * number, 10 * number + 4), sensor=f"s{number}", start=number) for number in range(30)
+    ]
+    failures = [inserts("152")]
     async with running_site(input_) as site:
         changes = await site.record_changes()
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
-        publish.multiple([("readings", json.dumps(body), 1) for body in bodies], "127.0.0.1", mosquitto.port)
-        await until(lambda: sum(3 in change for change in changes()) == 5)
-        assert changes() == [[1], [2], [3]] * 5
+        with site.failing_writes(lambda delta: failures and failures[0](delta) and failures.pop()):
+            publish.multiple([("readings", json.dumps(body), 1) for body in bodies], "127.0.0.1", mosquitto.port)
+            await until(lambda: any(293 in change for change in changes()))
+        values = [value for change in changes() for value in change]
+        assert sorted(values, key=lambda value: value // 10) == [each["value"] for body in bodies for each in body]
+        assert (max(map(len, changes())), failures) == (3, [])
+
+
+async def submit_batch(site, messages):
+    """Submit messages as an input with `batch` does, and return the outcomes, or the cuts."""
+    input_ = SHORT_FORM | {"values": ["value", "other"]}
+    converter = MessageToUpdateConverter("inputs.a", build_section(InputConfig, input_))
+    request = build_request(
+        [converter.convert(InputMessage("a", json.dumps(each).encode(), None)) for each in messages]
+    )
+    result = await site.scheduler.submit(
+        build_element_update(request._replace(splitting=Splitting.ALWAYS, claim=Claim()))
+    )
+    return result.deferral or result.element_outcomes
+
+
+ONE_VALUE = HIGH | {"query": "SELECT * { ?sensor :reading [ :property :value ; :value ?value ; :time ?time ] }"}
+AREA = HIGH | {"query": ONE_VALUE["query"].replace("?sensor", "?sensor :has ?device . ?device")}
+
+
+@pytest.mark.parametrize(
+    ("rule", "writes"), [(ONE_VALUE, [[1, 4], [2, 5], [3, 6]]), (AREA, [[1], [4], [2, 5], [6], [3]])]
+)
+async def test_uploads_are_merged_by_time_within_the_span_of_the_rules(rule, writes):
+    uploads = [
+        [build_reading("a", minute, value) for minute, value in [(0, 1), (5, 2), (10, 3)]],
+        [build_reading("b", minute, value) for minute, value in [(1, 4), (5, 5), (9, 6)]],
+    ]
+    async with running_site(alarms={"high": rule}) as site:
+        changes = await site.record_changes()
+        await submit_batch(site, uploads)
+        assert changes() == writes
+
+
+async def test_batch_with_two_values_for_one_time_is_not_merged():
+    async with running_site() as site:
+        assert await submit_batch(site, [build_series(1, 2), [build_reading("a", 5, 3)]]) == BatchCuts([1, 1])
+
+
+@pytest.mark.parametrize("rule", [ONE_VALUE, AREA])
+async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatch, rule):
+    def draw_reading(rng, now):
+        reading = build_reading(rng.choice("abc"), now + rng.randint(-12, 8), None)
+        minute = int(reading["time"][14:16])
+        return reading | dict.fromkeys(rng.choice([["value"], ["other"], ["value", "other"]]), minute % 11)
+
+    async def apply_batches():
+        rng = random.Random(1)
+        async with running_site(alarms={"high": rule}) as site:
+            changes = await site.record_changes()
+            outcomes = []
+            for now in range(20, 260, 6):
+                sizes = rng.choices([1, 1, 2, 6], k=rng.randint(1, 4))
+                outcomes.append(await submit_batch(site, [[draw_reading(rng, now) for _ in range(n)] for n in sizes]))
+            return outcomes, changes(), await site.list_alarms()
+
+    monkeypatch.setattr(steps, "MAX_LATE_READINGS_PER_STEP", 3)
+    expected = await apply_batches()
+    monkeypatch.setattr(DeclaredReadings, "can_handle", lambda _: False)
+    assert await apply_batches() == expected
+
+
+async def test_upload_is_planned_once_and_its_replay_in_small_writes():
+    upload = build_series(*range(500))
+    async with running_site(SHORT_FORM) as site:
+        with mock.patch.object(planning, "plan_elements", wraps=planning.plan_elements) as plan:
+            await site.post(upload)
+            assert [len(call.args[0].elements.updates) for call in plan.mock_calls] == [1] * 500
+            assert (await site.post(upload)).elements["late"] == 499
+            assert [len(call.args[0].elements.updates) for call in plan.mock_calls[500:]] == [200, 200, 100]
 
 
 async def test_input_waits_for_a_trigger_on_which_a_rule_depends(monkeypatch):
