@@ -200,6 +200,9 @@ def _check_topic_input(path: str, input_: InputConfig) -> None:
     address = _parse_topic_url(path, input_.url, INPUT_KINDS)
     if input_.kind is MQTT and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
+    for pattern in input_.ignore:
+        if "+" in pattern or "#" in pattern:
+            raise ConfigError(f'{path}.ignore: write * for any part of a topic, as in "*/set", not {pattern!r:.80}')
     check_server_login_settings(path, address, input_)
 
 

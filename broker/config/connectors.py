@@ -3,6 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from triplewire.broker.values.reading_values import ValueRule
+from triplewire.broker.values.scales import format_scale_setting, parse_scale
+from triplewire.broker.values.states import format_states_setting, parse_states
+
 from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, POST, ConnectorKind, find_kind
 from .file_names import FileName, SecretFileName
 from .schema import NumberRange, Shorthand
@@ -10,7 +14,7 @@ from .schema import NumberRange, Shorthand
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
-SHORT_FORM_FIELDS = ("sensor", "time", "values", "property_", "value", "base", "history")
+SHORT_FORM_FIELDS = ("sensor", "time", "values", "property_", "value", "base", "history", "trim_ids")
 INPUTS_URL_PATH = "/inputs"  # an input receives posts below it
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.
 MAX_UNACKNOWLEDGED_MESSAGES = 30_000
@@ -99,6 +103,17 @@ class QuantityConfig:
     path: Annotated[tuple[str, ...], Shorthand(_expand_path)] = ()
     unit: str = ""
     range: NumberRange = ()
+    factor: Annotated[str, Shorthand(format_scale_setting)] = ""
+    offset: Annotated[str, Shorthand(format_scale_setting)] = ""
+    on: Annotated[tuple[str, ...], Shorthand(format_states_setting)] = ()
+    off: Annotated[tuple[str, ...], Shorthand(format_states_setting)] = ()
+
+    def build_rule(self) -> ValueRule:
+        """Return the rule that reads the quantity's values. Raise `ValueError` if the settings are invalid."""
+        if (self.on or self.off) and (self.unit or self.range or self.factor or self.offset):
+            raise ValueError("`on` and `off` give booleans, which have no unit, range, factor or offset")
+        scale = parse_scale(self.factor, self.offset)
+        return ValueRule(self.unit, self.range, scale, parse_states(self.on, self.off))
 
 
 def _expand_values(values: object) -> object:
@@ -132,6 +147,7 @@ class InputConfig(ConnectorConfig):
     value: str = ""
     base: str = ""
     history: str = ""
+    trim_ids: bool = False
     update: str = ""
     types: dict[str, str] = field(default_factory=dict)
     format: str = "json"
@@ -140,6 +156,7 @@ class InputConfig(ConnectorConfig):
     times: tuple[str, ...] = ()
     zone: str = ""
     retained: bool = True
+    ignore: tuple[str, ...] = ()
     batch: int = 1
     in_flight: int = 20_000
     max_lag_s: float = 10.0

@@ -25,13 +25,13 @@ class _Inapplicable(NamedTuple):
 _TLS = ("ca", "certificate", "certificate_key")
 _SASL = ("sasl", "token_url", "token_scope", "sasl_extensions")
 _FEED = ("every_s", "headers", "secret_header", "follow_pages", "before")
-_TOPIC = ("retained", "batch", "in_flight", "client_id", "mqtt_version", *_SASL)
+_TOPIC = ("ignore", "retained", "batch", "in_flight", "client_id", "mqtt_version", *_SASL)
 _TEMPLATES = ("body", "body_removed", "repeat_s", "headers", "escape", "zone")
 _WEBHOOK = ("content_type", "not_found_s")
 
 _INAPPLICABLE_SETTINGS = {
     (InputConfig, MQTT): _Inapplicable(_FEED, _SASL),
-    (InputConfig, KAFKA): _Inapplicable(_FEED, ("retained", "mqtt_version")),
+    (InputConfig, KAFKA): _Inapplicable((*_FEED, "ignore"), ("retained", "mqtt_version")),
     (InputConfig, FEED): _Inapplicable(_TOPIC),
     (InputConfig, POST): _Inapplicable(("url", "timeout_s", "max_lag_s", *_TLS, *_FEED, *_TOPIC)),
     (OutputConfig, WEBHOOK): _Inapplicable(("retain", "client_id"), ("mqtt_version", *_SASL)),

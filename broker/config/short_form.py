@@ -96,6 +96,53 @@ def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[floa
     return {property_: (min(numbers), max(numbers)) for property_, numbers in bounds.items()}
 
 
+def find_units(history_name: str, config: Config) -> dict[str, str]:
+    """Return the unit that the first input of a history gives each quantity, by the IRI of its property."""
+    units: dict[str, str] = {}
+    for input_ in config.inputs.values():
+        if input_.history == history_name:
+            for name, quantity in input_.values.items():
+                if quantity.unit:
+                    units.setdefault(get_base(input_, config) + encode_iri_part(name), quantity.unit)
+    return units
+
+
+def describe_mixed_units(config: Config) -> list[str]:
+    """Return a warning for each input that gives its history a quantity in another unit than an earlier input does."""
+    first_by_quantity: dict[tuple[str, str], tuple[str, str]] = {}
+    warnings = []
+    for input_name, input_ in config.inputs.items():
+        for name, quantity in input_.values.items():
+            if not input_.history or not quantity.unit:
+                continue
+            other_name, unit = first_by_quantity.setdefault((input_.history, name), (input_name, quantity.unit))
+            if unit != quantity.unit:
+                warnings.append(
+                    f"inputs.{input_name}.values.{name} is in {quantity.unit}, but inputs.{other_name} gives the "
+                    f"history {input_.history} that quantity in {unit}, so totals would mix the two; write "
+                    f'unit = "{unit}" with the `factor` and `offset` that convert to it, or rename one quantity'
+                )
+    return warnings
+
+
+def describe_changed_units(in_force: Config, loaded: Config) -> list[str]:
+    """Return a warning for each quantity to which a reload gives another unit than its history's points have."""
+    warnings = []
+    for name, input_ in loaded.inputs.items():
+        earlier = in_force.inputs.get(name, InputConfig())
+        if not input_.history or input_.history != earlier.history:
+            continue
+        for quantity_name, quantity in input_.values.items():
+            unit = earlier.values.get(quantity_name, quantity).unit
+            if unit and quantity.unit and unit != quantity.unit:
+                warnings.append(
+                    f"inputs.{name}.values.{quantity_name} changes from {unit} to {quantity.unit}, but the history "
+                    f"{input_.history} keeps the earlier points as they are; delete them with `triplewire points "
+                    f"{input_.history} --delete`, or import them again with a `factor`"
+                )
+    return warnings
+
+
 def check_short_form(path: str, input_: InputConfig, config: Config) -> None:
     """Raise `ConfigError` if the input in the section `path` is incomplete, or has settings of both forms."""
     for name in _LONG_FORM_SETTINGS:
@@ -128,6 +175,10 @@ def _check_values(path: str, input_: InputConfig) -> None:
             raise InvalidSetting(f"{path}.values", "a name is empty")
         if quantity.path and input_.property_:
             raise InvalidSetting(f"{path}.values.{name}", "takes no path beside `property`, because `value` has it")
+        try:
+            quantity.build_rule()
+        except ValueError as error:
+            raise InvalidSetting(f"{path}.values.{name}", str(error)) from None
 
 
 def _check_base(setting: str, base: str) -> None:

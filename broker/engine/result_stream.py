@@ -46,6 +46,7 @@ class QueryResultStream:
     Attributes:
         query_form: The query's form, known after `wait_for_first_bytes`.
         response_format: The format of the results, known after `wait_for_first_bytes`.
+        warning: Advice for the client about the results, or an empty string.
         sink: The file-like object to which the reader thread writes.
     """
 
@@ -73,6 +74,7 @@ class QueryResultStream:
         self._done_callback: Callable[[], None] = lambda: None
         self.query_form: QueryForm | None = None
         self.response_format: ResponseFormat | None = None
+        self.warning = ""
         self.sink = QueryResultSink(self, run_timeout_s, queue_timeout_s, max_bytes, should_compress=compress)
 
     @property

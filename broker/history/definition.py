@@ -9,7 +9,7 @@ from functools import partial
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import translate_setting_errors
-from triplewire.broker.config.short_form import find_value_ranges
+from triplewire.broker.config.short_form import find_units, find_value_ranges
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
@@ -37,6 +37,7 @@ class HistoryDefinition:
     Attributes:
         key_indexes: The positions of the key variables in a row of the query.
         key_columns: The names of the key's columns in responses.
+        units: The unit in which the inputs record each quantity, by the IRI of its property.
         restarts: Whether the meters start again from zero, or None if their readings must show it.
         graphs: The graphs that the query reads, or None if it may read any.
         fingerprint: A text made of all settings that decide which points are recorded. The history's file stores it,
@@ -72,6 +73,7 @@ class HistoryDefinition:
         self.key_columns = list_key_columns(self.key_variables)
         self.max_age_us = self._parse_duration("max_age", settings.max_age)
         self.value_ranges = find_value_ranges(name, config)
+        self.units = find_units(name, config)
         self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
         if settings.max_hold and not settings.time:
             raise self._invalid("max_hold", "it needs `time`, because otherwise a repeated value gives no point")

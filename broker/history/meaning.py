@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from triplewire.broker.sparql.prologue import select_used_prefixes
 
-_IRI_PATTERN = re.compile(r"<[^<>\s]*>")
+_IRI_PATTERN = re.compile(r"<[^<>\x00-\x20]*>")
 _ABSOLUTE_IRI_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 _EMPTY_PREFIX_PATTERN = re.compile(r"(?<![\w-]):")
 

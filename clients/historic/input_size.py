@@ -10,7 +10,7 @@ from typing import Final
 from .errors import SourceError
 from .lexical import SOSA_SIMPLE_RESULT
 from .part_files import is_local_path
-from .plan import ConstantTerm, MappingPlan, MappingSource
+from .plan import ConstantTerm, FilteredField, MappingPlan, MappingSource
 from .sources.local_files import list_local_files
 from .sources.parquet_files import open_parquet_file
 from .sources.unpacked import has_compressed_suffix, read_stored_sample
@@ -25,8 +25,14 @@ _QUADS_PER_VALUE: Final = 5
 
 def count_values_per_row(mapping: MappingPlan, source: MappingSource) -> int:
     """Return the number of readings in a row of a source. In a mapping without any, five quads count as one value."""
-    predicates = [rule.predicate.expression for rule in mapping.rules if rule.source_name == source.name]
-    return predicates.count(ConstantTerm(SOSA_SIMPLE_RESULT[1:-1])) or max(1, len(predicates) // _QUADS_PER_VALUE)
+    rules = [rule for rule in mapping.rules if rule.source_name == source.name]
+    values = [
+        rule.object.expression for rule in rules if rule.predicate.expression == ConstantTerm(SOSA_SIMPLE_RESULT[1:-1])
+    ]
+    # Only one of the filtered fields of a column applies to a row.
+    filtered_columns = {value.name for value in values if isinstance(value, FilteredField)}
+    count = len(filtered_columns) + sum(not isinstance(value, FilteredField) for value in values)
+    return count or max(1, len(rules) // _QUADS_PER_VALUE)
 
 
 def estimate_value_count(mapping: MappingPlan) -> float:

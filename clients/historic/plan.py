@@ -14,7 +14,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
+
+from triplewire.broker.values.scales import Scale, parse_scale
+from triplewire.broker.values.states import States, parse_states
 
 from .errors import SourceError
 from .origins import FileOrigins
@@ -27,6 +30,20 @@ MESSAGE_FIELD: Final = "$message"
 """The first step of a path into the whole line, if the source has `each`."""
 BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
+
+MAX_SCALED_VALUE: Final = 10**17
+"""The limit of Spark's arithmetic for a value with a factor. With an offset or a fraction, it is a hundredth."""
+
+
+def _format_with_set_fields(instance: Any, *later_names: str) -> str:
+    """Return the `repr` of a dataclass, with those of the fields in `later_names` that are set.
+
+    A plan's `repr` identifies it in stored manifests and logs. So a field that is added after a release has
+    `repr=False`, and is named here.
+    """
+    names = [member.name for member in fields(instance) if member.repr]
+    names += [name for name in later_names if getattr(instance, name)]
+    return f"{type(instance).__name__}({', '.join(f'{name}={getattr(instance, name)!r}' for name in names)})"
 
 
 class TermType(StrEnum):
@@ -72,6 +89,8 @@ class SourceFieldReference:
         missing_value_markers: Texts and numbers that mean "no value", such as `-999`, and are read as null. Case
             and whitespace are ignored, and numbers are compared by value. If there are any markers, a native
             NaN is also null.
+        is_id: Whether the value names a resource, so that a blank text is null (`broker/values/ids.py`).
+        is_trimmed: Whether an ID loses the whitespace around it.
     """
 
     name: str
@@ -79,6 +98,19 @@ class SourceFieldReference:
     value_format: ValueFormat | None = None
     concatenated_parts: tuple[str | SourceFieldReference, ...] = ()
     missing_value_markers: tuple[str, ...] = ()
+    is_id: bool = field(default=False, repr=False)
+    is_trimmed: bool = field(default=False, repr=False)
+
+    def __repr__(self) -> str:
+        return _format_with_set_fields(self, "is_trimmed")
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class FilteredField(SourceFieldReference):
+    """A field that is null except in the rows whose `key` has exactly one of the texts in `names`."""
+
+    key: SourceFieldReference = SourceFieldReference("")
+    names: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,22 +166,48 @@ class NumberFormat:
     and otherwise an xsd:double. A native number (JSON, Parquet) is taken by value: 5.0 is a valid integer and
     5.5 is not, and an xsd:decimal is rounded half up to 18 fractional digits. Booleans are not numbers.
 
-    `scale_factor` multiplies the value exactly, for example by `0.1` for tenths of a degree. `suffix` is a text that
-    may follow the number, such as its unit. The minus sign U+2212 is read as `-`.
+    `scale_factor` and `offset` convert the value (`broker/values/scales.py`), which is first rounded to nine
+    fractional digits, and must be below `MAX_SCALED_VALUE`. `suffix` is a text that may follow the number, such as its
+    unit. The minus sign U+2212 is read as `-`.
     """
 
     decimal_separator: str = "."
     thousands_separator: str = ""
     scale_factor: str = ""
     suffix: str = ""
+    offset: str = field(default="", repr=False)
+
+    def __repr__(self) -> str:
+        return _format_with_set_fields(self, "offset")
+
+    @property
+    def scale(self) -> Scale | None:
+        """The conversion of the number, if there is one."""
+        return parse_scale(self.scale_factor, self.offset)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, repr=False)
 class MixedFormat(NumberFormat):
     """Instruction to read a value as an xsd:double if it is a number, and otherwise as a boolean or a string.
 
-    The booleans are `true` and `false`, in any letter case.
+    The booleans are `true` and `false`, in any letter case. A text loses its padding, and a failed number such as
+    `41,5` rejects the row (`broker/values/reading_values.py`).
     """
+
+
+@dataclass(frozen=True, slots=True)
+class StateFormat:
+    """Instruction to translate a state to an xsd:boolean (`broker/values/states.py`). Another rejects the row."""
+
+    on: tuple[str, ...]
+    off: tuple[str, ...]
+
+    @property
+    def states(self) -> States:
+        """The compiled lists."""
+        states = parse_states(self.on, self.off)
+        assert states is not None
+        return states
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,12 +252,14 @@ class GeometryFormat:
     first_axis: str = ""
 
 
-ValueFormat: TypeAlias = NumberFormat | TimeFormat | GeometryFormat
+ValueFormat: TypeAlias = NumberFormat | StateFormat | TimeFormat | GeometryFormat
 
 
 def describe_expected_format(value_format: ValueFormat | None) -> str:
     """Return the end of the message for a value that does not match `value_format`."""
-    if type(value_format) is NumberFormat:
+    if isinstance(value_format, StateFormat):
+        return "is in neither `on` nor `off`"
+    if isinstance(value_format, NumberFormat):
         separator = "point" if value_format.decimal_separator == "." else repr(value_format.decimal_separator)
         return f"is not a number with a decimal {separator}"
     if isinstance(value_format, GeometryFormat):
@@ -303,10 +363,7 @@ class MappingSource:
     each: str = field(default="", repr=False)
 
     def __repr__(self) -> str:
-        """Include `sheets` and `each` only if they are set, so that other mappings keep their stored hashes."""
-        names = [member.name for member in fields(self) if member.repr]
-        names += [name for name in ("sheets", "each") if getattr(self, name)]
-        return f"MappingSource({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
+        return _format_with_set_fields(self, "sheets", "each")
 
     @property
     def uses_spark_reader(self) -> bool:
@@ -346,6 +403,18 @@ class MappingPlan:
     base_iri: str = "http://localhost/"
 
 
+def list_optional_fields(mapping: MappingPlan, source_name: str) -> list[SourceFieldReference]:
+    """Return the fields of a source whose missing values skip a rule, with one for each column of a row."""
+    fields_by_cell = {
+        (reference.name, reference.names if isinstance(reference, FilteredField) else ()): reference
+        for rule in mapping.rules
+        if rule.source_name == source_name
+        for reference in rule.skip_if_null_fields
+        if not reference.concatenated_parts
+    }
+    return list(fields_by_cell.values())
+
+
 def override_source_paths(mapping: MappingPlan, paths: Mapping[str, str]) -> MappingPlan:
     """Return the mapping with the paths of the named sources replaced.
 
@@ -373,6 +442,7 @@ class RowRejectionReason(StrEnum):
     BAD_IRI = "bad IRI"  # Invalid by RFC 3987 after the base was prepended (R2RML 7.3).
     BAD_LANGUAGE_TAG = "bad language tag"  # Invalid by BCP 47.
     UNKNOWN_NAME = "unknown name"  # The mapping's lookup table lacks this sensor, property or unit.
+    UNKNOWN_STATE = "unknown state"  # A value is in neither `on` nor `off`.
     NOT_A_VALUE = "not a value"  # A reference selects an object or an array, which cannot become a term.
     BAD_LINE = "bad line"  # The line cannot be parsed as CSV or JSON.
     BAD_ENCODING = "bad encoding"  # The bytes are invalid in the source's encoding.

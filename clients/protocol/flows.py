@@ -13,11 +13,12 @@ with `next(flow)` and `flow.send(HttpReply(...))`.
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple, TypeAlias, TypeVar
-from urllib.parse import urlencode
+from urllib.parse import unquote, urlencode
 
 from pyoxigraph import RdfFormat, Triple, parse
 
@@ -33,6 +34,8 @@ from triplewire.clients.settings import ClientSettings
 
 from .authorization import Authorization, BearerToken, FetchTokenStep, as_token_source, obtain_token
 from .failures import FOREIGN_ERROR_CODE, classify_failure
+
+logger = logging.getLogger("triplewire.clients")
 
 T = TypeVar("T")
 QueryResults: TypeAlias = Bindings | list[Triple]
@@ -130,6 +133,8 @@ class HttpRequestFlows:
     It holds no connection. With `fails_over`, the caller itself repeats a read whose broker is unreachable.
     """
 
+    _last_warning = ""
+
     def __init__(
         self,
         settings: ClientSettings | None = None,
@@ -150,7 +155,15 @@ class HttpRequestFlows:
         reply = yield from self.request(call, accept)
         if not 200 <= reply.status < 300:
             raise parse_error_response(reply)
+        warning = reply.headers.get("triplewire-warning", "")
+        if warning and warning != self._last_warning:  # each page of a read can have it
+            self._last_warning = warning
+            self.report_warning(unquote(warning))
         return reply
+
+    def report_warning(self, warning: str) -> None:
+        """Log the broker's advice about a successful response."""
+        logger.warning("%s", warning)
 
     def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.

@@ -6,7 +6,7 @@ import inspect
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone, tzinfo
 from typing import Any, NamedTuple, TypeAlias, TypedDict
 from urllib.parse import urlencode, urljoin
@@ -68,6 +68,7 @@ class History:
         first: The time of the oldest point, or None if there are no points.
         last: The time of the newest point, or None.
         missing: The periods whose points this broker lacks.
+        units: The unit that the history's inputs state for each quantity, by the IRI of its property.
     """
 
     name: str
@@ -78,6 +79,7 @@ class History:
     first: datetime | None
     last: datetime | None
     missing: tuple[Period, ...]
+    units: Mapping[str, str] = field(default_factory=dict, hash=False)
 
 
 class PointOptions(TypedDict, total=False):
@@ -271,6 +273,7 @@ def _decode_history(member: Any) -> History:
         first=_parse_time(member["first"]),
         last=_parse_time(member["last"]),
         missing=tuple(_parse_period(period["from"], period["to"]) for period in member["missing"]),
+        units=dict(member.get("units", {})),
     )
 
 

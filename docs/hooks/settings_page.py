@@ -51,7 +51,7 @@ is written in ISO 8601, as in `P30D`, `P1W` or `PT1H30M`. Options and URL parame
 history's `every` takes months and years (`P1M`, `1y`), because they have no fixed length.
 
 A graph is named by its IRI or with a prefix from `[sparql.prefixes]`, as in `ex:site`. See
-[Graph names, zones and times](values.md)."""
+[Names, values and times](values.md)."""
 
 _OLDER_NAMES = """## Older names
 

@@ -29,6 +29,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
 
 from .csv_terms import StoredTerms
+from .parameters import TERM_PATTERN
 from .plain_rows import parse_plain_rows
 
 MAX_BACKFILL_ROWS = 100_000
@@ -36,9 +37,9 @@ _ROWS_PER_PAUSE = 100  # a thread that waits for the GIL otherwise gets it only 
 _MAX_CACHED_CELLS = 4096
 _DATETIME_SUFFIX = f'"^^<{XSD}dateTime>'
 _SHORT_FORM = r"true|false|[+-]?(?:[0-9]+(?:\.[0-9]+)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
-_TERM_PATTERN = re.compile(rf'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?|{_SHORT_FORM}')
+_TERM_PATTERN = re.compile(rf"{TERM_PATTERN.pattern}|{_SHORT_FORM}")
 _BARE_TERM_PATTERN = re.compile(rf"_:[\w.-]+|{_SHORT_FORM}")
-_IRI_PATTERN = re.compile(r'(?:[A-Za-z][A-Za-z0-9+.-]*://|urn:|mailto:|tag:)[^\s<>"{}|\\^`]+')
+_IRI_PATTERN = re.compile(r'(?:[A-Za-z][A-Za-z0-9+.-]*://|urn:|mailto:|tag:)[^\x00-\x20<>"{}|\\^`]+')
 
 
 class BackfillParser:

@@ -30,6 +30,7 @@ from triplewire.gates.http.response import (
     NEXT_PAGE_HEADER,
     HttpResponse,
     UnencodedHttpReply,
+    build_warning_headers,
 )
 from triplewire.gates.sparql.query import await_unless_disconnected
 
@@ -116,7 +117,7 @@ def _read_rows(
     key_table = None if keys_tsv is None else KeyTable(keys_tsv, history.definition, selection.aggregates)
     with open_snapshot(history, deadline) as snapshot:
         page = PageReader(history, snapshot, selection, key_table).read()
-    headers = [("Vary", "Accept"), _NO_STORE_HEADER, (CURSOR_HEADER, page.cursor)]
+    headers = [("Vary", "Accept"), _NO_STORE_HEADER, (CURSOR_HEADER, page.cursor), *build_warning_headers(page.warning)]
     if page.next_page_start is not None:
         headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))
     if page.missing_periods:

@@ -45,7 +45,8 @@ _CONFLICTS = (
     *product(["combine"], ["limit", "page"]),
 )
 _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
-_TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
+# An IRI can have spaces outside ASCII, which `\s` would match.
+TERM_PATTERN = re.compile(r'<[^<>\x00-\x20]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\x00-\x20]*>)?')
 # These change when a point is added to an earlier interval.
 _LOOKING_BACK_AGGREGATES = METER_AGGREGATES | {"weighted_mean"}
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})(?:\.([0-9]{1,17}))?")
@@ -191,7 +192,7 @@ def parse_key_terms(name: str, texts: Iterable[str]) -> tuple[KeyTerm, ...]:
 
 def _parse_term(name: str, text: str) -> KeyTerm:
     try:
-        term = parse_term(text) if _TERM_PATTERN.fullmatch(text) else None
+        term = parse_term(text) if TERM_PATTERN.fullmatch(text) else None
     except SyntaxError:
         term = None
     if term is None:

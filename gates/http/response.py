@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
+from urllib.parse import quote
 
 from triplewire.broker.config.origins import ANY_ORIGIN
 from triplewire.broker.errors import (
@@ -32,10 +33,11 @@ IDEMPOTENT_REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a re
 CURSOR_HEADER = "Triplewire-Cursor"  # where the next read of a history can continue
 NEXT_PAGE_HEADER = "Triplewire-Next-Page"  # where the further rows of a history start
 MISSING_PERIODS_HEADER = "Triplewire-Missing"  # the periods that a history lacks on this broker
+WARNING_HEADER = "Triplewire-Warning"  # advice about a successful response, percent-encoded
 _JOURNAL_SEQUENCE_HEADER_FORMAT = f"{JOURNAL_SEQUENCE_HEADER.lower()}: %d\r\n".encode()
 _CORS_EXPOSED_HEADERS = (
     f"ETag, Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, "
-    f"{IDEMPOTENT_REPLAYED_HEADER}, {CURSOR_HEADER}, {NEXT_PAGE_HEADER}, {MISSING_PERIODS_HEADER}"
+    f"{IDEMPOTENT_REPLAYED_HEADER}, {CURSOR_HEADER}, {NEXT_PAGE_HEADER}, {MISSING_PERIODS_HEADER}, {WARNING_HEADER}"
 )
 JSON_CONTENT_TYPE = "application/json; charset=utf-8"
 _ACCEPT_ENCODING_GZIP_PATTERN = re.compile(
@@ -231,3 +233,8 @@ async def respond_to_options(request: HttpRequest, allowed_methods: tuple[str, .
         if requested_headers:
             headers.append(("Access-Control-Allow-Headers", requested_headers))
     await HttpResponse(request).send(204, None, headers=headers)
+
+
+def build_warning_headers(warning: str) -> list[tuple[str, str]]:
+    """Return the header that carries a warning, or none for an empty one. The warning may quote any text."""
+    return [(WARNING_HEADER, quote(warning, safe=" \"',.:;=[]()/"))] if warning else []

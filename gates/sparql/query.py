@@ -37,7 +37,7 @@ from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, ClientDisconnected, HttpRequest
-from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, accepts_gzip
+from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, accepts_gzip, build_warning_headers
 
 from .format_parameter import FORMAT_PARAMETER, find_requested_format
 from .request_log import log_request
@@ -180,7 +180,8 @@ class QueryGate:
             body: QueryResponseBody = results
             if convert_tsv is not None and results.response_format is TSV_RESULTS_FORMAT:
                 body = convert_tsv(results)
-            await self._send_results(request, response, body, [*build_headers(), *_VARY_ACCEPT_HEADERS])
+            headers = [*build_headers(), *_VARY_ACCEPT_HEADERS, *build_warning_headers(results.warning)]
+            await self._send_results(request, response, body, headers)
         finally:
             results.close()
         log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)

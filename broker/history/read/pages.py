@@ -30,7 +30,7 @@ from .groups import CombinedRows, KeyTable, Labels
 from .intervals import FixedIntervals, Intervals, WholeRange, suggest_duration
 from .meter_summaries import METER_AGGREGATES
 from .reading import MAX_ROWS, HistorySnapshot, PageStart, Selection, Series
-from .summaries import KnownTime
+from .summaries import KnownTime, describe_text_point
 
 MAX_RESPONSE_CHARS = 64 * 1024 * 1024
 # A device that sends its local time without a zone is less far ahead.
@@ -42,12 +42,16 @@ _NO_LABELS: list[Labels] = [()]
 
 
 class Page(NamedTuple):
-    """The response to a selection. `missing_periods` has only those that may affect the rows."""
+    """The response to a selection. `missing_periods` has only those that may affect the rows.
+
+    `warning` says why an aggregate has no value, or is empty.
+    """
 
     tsv: str
     cursor: str
     next_page_start: PageStart | None
     missing_periods: list[Period]
+    warning: str = ""
 
 
 class PageReader:
@@ -76,6 +80,7 @@ class PageReader:
         self._intervals = self._choose_intervals()
         self._aggregation = Aggregation(snapshot, selection, self._intervals, self._known_time, self._now_us)
         self._earliest_start_us: int | None = None
+        self._warning = ""
 
     def read(self) -> Page:
         """Return the selected rows.
@@ -111,7 +116,8 @@ class PageReader:
         columns = list_columns(selection, self._history.definition.key_columns, self._label_columns)
         header = "\t".join(f"?{name}" for name in columns)
         cursor = self._history.file.recent_points.format_cursor(self._snapshot.commit_count)
-        return Page("\n".join([header, *lines, ""]), cursor, next_page_start, self._list_missing_periods())
+        tsv = "\n".join([header, *lines, ""])
+        return Page(tsv, cursor, next_page_start, self._list_missing_periods(), self._warning)
 
     def _list_missing_periods(self) -> list[Period]:
         selection = self._selection
@@ -251,9 +257,16 @@ class PageReader:
         self._snapshot.check_deadline()
         if fill:
             self._check_filled_interval_count(series_range)
+        is_explained = bool(self._warning)  # one lookup for each series is enough
         for time_us, summary in self._aggregation.summarize(series_range):
             self._snapshot.check_deadline()
-            yield time_us, [getattr(summary, name) for name in names]
+            values = [getattr(summary, name) for name in names]
+            if not is_explained and None in values:
+                end_us = min(self._intervals.find_interval(time_us)[1], series_range[2])
+                if (point := self._points.find_last(series_range[0], end_us)) is not None:
+                    is_explained = True
+                    self._warning = describe_text_point(point, names[values.index(None)])
+            yield time_us, values
 
     # --- limits -------------------------------------------------------------------------------------------------
 

@@ -43,6 +43,17 @@ class Summary:
     ignored: int | None = None
 
 
+def describe_text_point(point: Point, aggregate: str) -> str:
+    """Return why `aggregate` has no value if a point is a text, with advice. Otherwise return an empty string."""
+    text = point[3] or ""
+    if not text.startswith('"') or not text.endswith('"') or read_number(point) is not None:
+        return ""
+    return (
+        f"{aggregate} has no value where the points are texts, such as {text:.60}. To total states, translate them in "
+        'the input and in a mapping, as with on = ["heat"] and off = ["idle"], and read weighted_mean'
+    )
+
+
 class KnownTime:
     """The times before `now_us` that are in no missing period."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +14,12 @@ import click
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.historic.loading.backfill import PointUploader, find_history
-from triplewire.clients.historic.loading.history_keys import find_disjoint_keys
+from triplewire.clients.historic.loading.history_keys import find_differently_padded_keys, find_disjoint_keys
+from triplewire.clients.historic.loading.history_units import (
+    describe_mixed_units,
+    describe_unchecked_units,
+    find_mapped_units,
+)
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
@@ -24,6 +29,7 @@ from triplewire.clients.historic.point_mapping import PointMapping, plan_points
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
+from .preview import print_notes
 from .progress import progress_bar
 from .terminal import print_warning
 
@@ -45,6 +51,8 @@ class HistoryDestination:
     ) -> HistoryDestination:
         """Ask the broker for the history's key, and check the command's options and the mapping against it.
 
+        Warn if the history would get a quantity in two units.
+
         Raises:
             click.UsageError: An option or the mapping's language does not apply to a history.
             ClientError: The history does not exist, or the mapping does not fit it.
@@ -57,7 +65,13 @@ class HistoryDestination:
         if mapping_file.suffix.lower() != ".toml":
             raise click.UsageError("--history needs a short mapping (.toml), which names the sensor, time and value")
         with broker.create_client() as client:
-            return cls(name, broker, plan_points(mapping, find_history(client, name)))
+            history = find_history(client, name)
+        points = plan_points(mapping, history)
+        mapped_units = find_mapped_units(points.plan)
+        for warning in describe_mixed_units(mapped_units, history.units):
+            print_warning(warning)
+        print_notes(list(describe_unchecked_units(mapped_units, history.units)))
+        return cls(name, broker, points)
 
     @property
     def display_name(self) -> str:
@@ -77,9 +91,7 @@ class HistoryDestination:
         if pace.restart_from_beginning:
             progress_file.save(START_POSITION)
         with self.broker.create_client() as client, self.broker.create_recorder(origin) as recorder:
-            self._warn_of_disjoint_keys(
-                client, files.read_lines(), "run `triplewire import undo`, and correct the mapping"
-            )
+            self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)
             uploader = PointUploader(
@@ -102,12 +114,20 @@ class HistoryDestination:
         variables = self.points.key_variables
         if set(variables) <= set(Reading._fields):
             keys = ("\t".join(f"<{getattr(reading, name)}>" for name in variables) for reading in readings)
+            lines = [f"{key}\t\t".encode() for key in dict.fromkeys(keys)]
             with self.broker.create_client() as client:
-                self._warn_of_disjoint_keys(client, (f"{key}\t\t".encode() for key in keys), "correct the mapping")
+                self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
 
-    def _warn_of_disjoint_keys(self, client: SparqlClient, lines: Iterator[bytes], remedy: str) -> None:
+    def _warn_of_other_keys(self, client: SparqlClient, read_lines: Callable[[], Iterator[bytes]], remedy: str) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.
-            if examples := find_disjoint_keys(client, self.name, lines):
+            if examples := find_differently_padded_keys(client, self.name, read_lines()):
+                print_warning(
+                    f"the import's key {examples.backfill_key:.300} starts a new series, because the history's key "
+                    f"{examples.history_key:.300} has other spaces around an ID. To keep the history's spaces, put "
+                    "the ID in quotes in a CSV file. To remove them, write trim_ids = true in both the input and the "
+                    "mapping"
+                )
+            elif examples := find_disjoint_keys(client, self.name, read_lines()):
                 print_warning(
                     f"this import shares no key with the history {self.name}, so it starts new series. "
                     f"The import has keys such as {examples.backfill_key:.300}, "

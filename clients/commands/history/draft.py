@@ -5,20 +5,26 @@ from __future__ import annotations
 import re
 import sys
 import tomllib
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
+from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options
 from triplewire.clients.commands.help import SectionedCommand, format_examples
+from triplewire.clients.commands.sparql_client import create_client
 from triplewire.clients.historic.errors import HistoryError, SparkRequired
+from triplewire.clients.historic.loading.backfill import find_history
+from triplewire.clients.historic.loading.history_keys import read_live_series
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.register import Register
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
-from triplewire.clients.historic.short_mapping.drafting import MappingDraft
+from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
+from triplewire.clients.historic.short_mapping.home_assistant import is_home_assistant_export
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
 from triplewire.clients.historic.sources.local_files import list_local_files
@@ -53,6 +59,7 @@ class _LocalSample(click.Path):
         "triplewire import draft readings.csv --out readings.toml",
         "triplewire import draft readings.csv --zone Europe/Rome --sensor roof --column temp",
         "triplewire import draft levels.json --time-column latest.time --column latest.value",
+        "triplewire import draft home-assistant.csv --history readings --out past.toml",
     ),
 )
 @click.option(
@@ -110,6 +117,12 @@ class _LocalSample(click.Path):
     multiple=True,
     help="Sheet of a workbook to read, or '*' for all visible sheets. Repeat it for several.  [the first visible]",
 )
+@click.option(
+    "--history",
+    metavar="NAME",
+    help="For an export of Home Assistant: name its entities after the keys of this history in a running broker.",
+)
+@broker_options()
 @spark_options
 @click.argument("file", type=_LocalSample(exists=True, path_type=Path))
 def draft(
@@ -125,6 +138,9 @@ def draft(
     sensor_per_column: str | None,
     kept_columns: tuple[str, ...],
     sheets: tuple[str, ...],
+    history: str | None,
+    url: str,
+    access: CredentialAndTlsOptions,
     spark: SparkOptions,
     force: bool = False,
 ) -> None:
@@ -169,13 +185,26 @@ def draft(
         sensor_separator=separator or "/",
         iri_prefix="sensor" if separator else "",
     )
-    drafted = draft_with_choices(file, corrections, kept_columns)
+    drafted = (
+        draft_with_choices(file, corrections, kept_columns)
+        if history is None
+        else _draft_for_history(file, replace(corrections, value_columns=kept_columns or None), history, url, access)
+    )
     if isinstance(drafted, MappingDraft) and not drafted.value_columns:
         raise click.ClickException(f"{file}: {drafted.failure} with --column")
     if out is None:
         _print_draft(drafted, file)
     else:
         _save_draft(drafted, file, out, spark, force=force)
+
+
+def _draft_for_history(
+    file: Path, corrections: DraftCorrections, history: str, url: str, access: CredentialAndTlsOptions
+) -> Draft:
+    if not is_home_assistant_export(file, corrections):
+        raise click.UsageError("--history needs an unedited export of Home Assistant, and no options that name columns")
+    with create_client(url, access) as client:
+        return draft_mapping(file, corrections, read_live_series(client, find_history(client, history)))
 
 
 def _is_data_file(path: Path, sample: Path) -> bool:

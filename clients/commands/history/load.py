@@ -238,12 +238,13 @@ def load(  # noqa: PLR0917 - one for each option
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
     register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
-    backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, mapping)
+    located = override_source_paths(mapping, paths)
+    backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
     if dry_run:
         _run_dry(mapping_file, mapping, paths, spark, backfill)
         return
     if register is not None and not needs_parts():
-        result = map_without_spark(override_source_paths(mapping, paths), spark, "this import")
+        result = map_without_spark(located, spark, "this import")
         if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
             register.load_rows(result, _parse_rejection_limit(max_rejected))
@@ -273,7 +274,7 @@ def load(  # noqa: PLR0917 - one for each option
     if should_load and register is not None:
         register.load_part_files(job.output_folder, spark)
     elif should_load:
-        origin = ImportOrigin.read(mapping_file, override_source_paths(mapping, paths))
+        origin = ImportOrigin.read(mapping_file, located)
         (backfill or destination).load_part_files(job.output_folder, pace, spark, origin)
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)

@@ -5,6 +5,7 @@ A cell is a string, a JSON value, or a typed Parquet or ORC value.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 from functools import reduce
@@ -16,7 +17,9 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
+from triplewire.broker.values.ids import PADDING
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.reading_values import FAILED_NUMBER_PATTERN
 from triplewire.clients.historic import geometries
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import (
@@ -24,6 +27,7 @@ from triplewire.clients.historic.plan import (
     MixedFormat,
     NumberFormat,
     RowRejectionReason,
+    StateFormat,
     TimeFormat,
     ValueFormat,
 )
@@ -31,12 +35,12 @@ from triplewire.clients.historic.plan import (
 from .number_parsing import (
     FLOAT_DATATYPES,
     XSD_DECIMAL,
+    apply_scale,
     canonical_decimal,
     canonical_double,
     canonical_double_in_spark_lambda,
     canonical_integer,
     infer_number_datatype,
-    multiply_exactly,
     normalize_number_text,
 )
 from .timestamps import StoreIntermediateColumn, format_native_timestamp, normalize_time_text, parse_timestamp
@@ -92,6 +96,8 @@ class CellToLexicalConverter:
             return self._convert_geometry(value, type_, value_format)
         if isinstance(value_format, MixedFormat):
             return self._convert_mixed(value, type_, value_format)
+        if isinstance(value_format, StateFormat):
+            return self._convert_state(value, type_, value_format)
         converted = self._convert_scalar(value, type_, value_format)
         if isinstance(value_format, TimeFormat) and self.target_datatype == f"{XSD}date":
             return replace(converted, text=F.substring_index(converted.text, "T", 1))
@@ -101,13 +107,26 @@ class CellToLexicalConverter:
         number_format = NumberFormat(*astuple(value_format))
         number = replace(self, target_datatype=f"{XSD}double").convert(value, type_, number_format).text
         natural = self._convert_scalar(value, type_, None)
-        lowercase = F.lower(natural.text)
+        text = F.btrim(natural.text, F.lit(PADDING))
+        lowercase = F.lower(text)
         is_boolean = lowercase.isin("true", "false")
+        bare_text = text
+        if value_format.suffix:
+            bare_text = F.btrim(F.regexp_replace(text, rf"{re.escape(value_format.suffix)}\z", ""), F.lit(PADDING))
+        is_failed_number = number.isNull() & bare_text.rlike(rf"^(?:{FAILED_NUMBER_PATTERN})\z")
         return LexicalFormColumns(
-            F.coalesce(number, F.when(is_boolean, lowercase), natural.text),
+            F.coalesce(number, F.when(is_boolean, lowercase), text),
             F.when(number.isNotNull(), f"{XSD}double").when(is_boolean, f"{XSD}boolean"),
-            natural.rejection_conditions,
+            (*natural.rejection_conditions, (RowRejectionReason.BAD_NUMBER, is_failed_number)),
         )
+
+    def _convert_state(self, value: Column, type_: T.DataType, value_format: StateFormat) -> LexicalFormColumns:
+        flags = self._convert_scalar(value, type_, None).rejection_conditions
+        text = F.when(~any_true(flag for _, flag in flags), F.btrim(cell_to_string(value, type_), F.lit(PADDING)))
+        states = value_format.states
+        boolean = F.when(text.rlike(states.on_pattern), "true").when(text.rlike(states.off_pattern), "false")
+        is_unknown = _reject_if_conversion_failed(RowRejectionReason.UNKNOWN_STATE, text, boolean)
+        return LexicalFormColumns(boolean, f"{XSD}boolean", (*flags, is_unknown))
 
     def _convert_geometry(self, value: Column, type_: T.DataType, value_format: GeometryFormat) -> LexicalFormColumns:
         """Convert a geometry in Python, because Spark SQL cannot check nested lists of coordinates."""
@@ -199,8 +218,8 @@ class CellToLexicalConverter:
             normalized = F.when(
                 F.lit(is_native_number) & text.rlike("[Ee.]"), _to_plain_decimal_notation(text)
             ).otherwise(normalized)
-        if value_format.scale_factor:
-            normalized = multiply_exactly(normalized, value_format.scale_factor)
+        if (scale := value_format.scale) is not None:
+            normalized = apply_scale(normalized, scale)
         normalized = self.store_intermediate_column(2, f"spelled {value_format} {is_double}", normalized)
         if is_double or self.target_datatype is None:
             canonical = self._format_double(normalized, f"{value_format}{is_native_number is False}{is_double}")

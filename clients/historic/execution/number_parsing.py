@@ -14,6 +14,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.scales import MAX_ADDEND_DIGITS, MAX_MULTIPLIER_DIGITS, SCALED_PLACES, Scale
 from triplewire.clients.historic.plan import NumberFormat
 
 FLOAT_DATATYPES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
@@ -52,15 +53,21 @@ def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
     return normalized if is_invalid is None else F.when(~is_invalid, normalized)
 
 
-def multiply_exactly(text: Column, factor: str) -> Column:
-    """Multiply the text of a number by `factor` in decimal arithmetic. Non-numeric texts stay unchanged.
+def apply_scale(text: Column, scale: Scale) -> Column:
+    """Convert the text of a number in decimal arithmetic, like `Scale.apply`. Non-numeric texts stay unchanged.
 
-    The number is first rounded to nine fractional digits.
+    The number is first rounded to nine fractional digits. One that is too large gives null.
     """
-    product = text.try_cast("decimal(26,9)") * F.lit(Decimal(factor))
-    digits = F.regexp_replace(product.cast("string"), r"\.?0+\z", "")
-    product_text = F.when(product.cast("string").contains("."), digits).otherwise(product.cast("string"))
-    return F.coalesce(product_text, text)
+    if scale.is_rounded:
+        # With these precisions, the sum is exact, and Spark rounds the quotient to nine fractional digits.
+        multiplier = F.lit(scale.multiplier).cast(f"decimal({MAX_MULTIPLIER_DIGITS},0)")
+        divisor = F.lit(Decimal(scale.divisor)).cast(f"decimal({MAX_MULTIPLIER_DIGITS},0)")
+        addend = F.lit(Decimal(scale.addend)).cast(f"decimal({MAX_ADDEND_DIGITS},0)")
+        result = F.round((text.try_cast("decimal(24,9)") * multiplier + addend) / divisor, SCALED_PLACES)
+    else:
+        result = text.try_cast("decimal(26,9)") * F.lit(scale.multiplier)
+    result_text = F.regexp_replace(result.cast("string"), r"(\.[0-9]*[1-9])0+\z|\.0+\z", "$1")
+    return F.when(text.rlike(_DOUBLE_PATTERN), result_text).otherwise(text)
 
 
 def infer_number_datatype(text: Column, as_double: Column) -> Column:

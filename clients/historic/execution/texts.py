@@ -15,6 +15,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
+from triplewire.broker.values.ids import PADDING
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.plan import (
     ConstantTerm,
@@ -271,6 +272,11 @@ class StringColumnBuilder:
         converted = CellToLexicalConverter(
             datatype, self.source_table.is_in_repeated_dst_hour, store_column, row_zone
         ).convert(value, type_, value_format)
+        if reference.is_id:
+            trimmed = F.btrim(converted.text, F.lit(PADDING))
+            converted = replace(
+                converted, text=F.when(trimmed != "", trimmed if reference.is_trimmed else converted.text)
+            )
         text = self.intermediate_columns.store(LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text)
         natural_datatype = converted.datatype
         if isinstance(natural_datatype, Column):

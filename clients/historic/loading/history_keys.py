@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, groupby
 from typing import Final, NamedTuple
+from urllib.parse import unquote
 
+from triplewire.broker.values.ids import PADDING
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
+from triplewire.clients.historic.short_mapping.live_series import LiveSeries
+from triplewire.clients.protocol.histories import History
 from triplewire.clients.sparql import SparqlClient
 
 # Without an end, a read of the last points would leave out keys that only have forecasts.
@@ -43,8 +48,47 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
     return KeyExamples(_format_key(first_key), _format_key(history_example))
 
 
+def find_differently_padded_keys(client: SparqlClient, history_name: str, lines: Iterator[bytes]) -> KeyExamples | None:
+    """Return a key of a backfill and another of a history that differ only in the padding of an ID, or else None.
+
+    Raises:
+        ClientError: The history cannot be read.
+    """
+    history_keys = set(read_keys(client, history_name))
+    history_key_by_trimmed = {_trim_ids(key): key for key in history_keys}
+    for key, _ in groupby(map(_get_key, lines)) if history_keys else ():
+        if key not in history_keys and (history_key := history_key_by_trimmed.get(_trim_ids(key))):
+            return KeyExamples(_format_key(key), _format_key(history_key))
+    return None
+
+
+def _trim_ids(key: bytes) -> tuple[str, ...]:
+    return tuple(unquote(part).strip(PADDING) for part in re.split(r"[/#:<>]", key.decode()))
+
+
+def read_live_series(client: SparqlClient, history: History) -> list[LiveSeries]:
+    """Return the series of a history whose key is a sensor and a property. For another key, return none.
+
+    Raises:
+        ClientError: The history cannot be read.
+    """
+    if history.key != ("sensor", "property"):
+        return []
+    all_series = []
+    for line in _read_last_points(client, history.name):
+        sensor, property_, _, value = line.decode().split("\t")
+        if sensor.startswith("<") and property_.startswith("<") and value:
+            text = value[1 : value.rindex('"')] if value.startswith('"') else value
+            all_series.append(LiveSeries(sensor[1:-1], property_[1:-1], text, history.units.get(property_[1:-1], "")))
+    return all_series
+
+
 def read_keys(client: SparqlClient, history_name: str, key: object = None) -> Iterator[bytes]:
     """Yield all keys of a history, or those that `key` selects as in `SparqlClient.points`."""
+    return map(_get_key, _read_last_points(client, history_name, key))
+
+
+def _read_last_points(client: SparqlClient, history_name: str, key: object = None) -> Iterator[bytes]:
     pages = client.download_points(
         history_name,
         TSV_RESULTS_FORMAT.media_type,
@@ -54,7 +98,7 @@ def read_keys(client: SparqlClient, history_name: str, key: object = None) -> It
         on_missing=lambda _: None,
     )
     for page in pages:
-        yield from map(_get_key, page.splitlines()[1:])
+        yield from page.splitlines()[1:]
 
 
 def _get_key(line: bytes) -> bytes:

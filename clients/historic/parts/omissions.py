@@ -9,7 +9,7 @@ from pyspark.sql import Observation
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
-from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.plan import MappingPlan, list_optional_fields
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.table import (
     PARSE_ERROR_COLUMN,
@@ -42,28 +42,26 @@ class OmissionCounter:
         if isinstance(row_type, T.StructType) and used and used <= set(row_type.names):
             self._unused_columns += [name for name in row_type.names if name not in used]
         rules = [rule for rule in self._mapping.rules if rule.source_name == source.name]
-        fields = {
-            field.name: field for rule in rules for field in rule.skip_if_null_fields if not field.concatenated_parts
-        }
+        fields = list_optional_fields(self._mapping, source.name)
         # A join reads the table twice.
         if not (fields or source.keep or source.drop) or any(rule.join for rule in rules):
             return table
         is_accepted = table.build_row_filter()
         is_mapped = is_accepted & F.col(PARSE_ERROR_COLUMN).isNull()
         are_missing = []
-        for field in fields.values():
+        for field in fields:
             cell, type_ = table.resolve_field_reference(field)
             value = cell.cast("string") if isinstance(type_, T.VariantType) else cell  # JSON has its own null.
-            are_missing.append(is_mapped & value.isNull())
+            are_missing.append(is_mapped & table.is_row_selected(field) & value.isNull())
         has_unread_list = F.lit(False)
         if fields and source.format == "jsonl":
             text = F.col(RAW_TEXT_COLUMN)
             lacks_all_values = F.array_min(F.array(*are_missing))
-            has_listed_value = is_mapped & text.contains("[") & text.rlike(build_listed_value_pattern(fields.values()))
+            has_listed_value = is_mapped & text.contains("[") & text.rlike(build_listed_value_pattern(fields))
             has_unread_list = (lacks_all_values & text.rlike(RECORD_LIST_PATTERN)) | has_listed_value
         counts = [F.count_if(condition) for condition in (~is_accepted, has_unread_list, *are_missing)]
         observation = Observation()
-        self._observations.append((observation, list(fields)))
+        self._observations.append((observation, [field.name for field in fields]))
         return replace(
             table,
             dataframe=table.dataframe.observe(
@@ -81,11 +79,12 @@ class OmissionCounter:
             filtered_rows, unread_lists, *counts = map(int, observation.get.get("counts", "0 0").split())
             filtered += filtered_rows
             unread_list_count += unread_lists
-            missing += Counter(dict(zip(names, counts, strict=False)))
+            for name, count in zip(names, counts, strict=False):
+                missing[name] += count
         return replace(
             report,
             filtered=filtered,
-            missing_cells=dict(missing),
+            missing_cells=dict(+missing),
             unused_columns=tuple(self._unused_columns),
             notes=(*report.notes, *describe_unread_lists(unread_list_count)),
         )

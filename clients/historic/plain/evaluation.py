@@ -17,12 +17,15 @@ from typing import Any, Final, TypeAlias
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.values.ids import read_id
+from triplewire.broker.values.missing import build_missing_value_pattern, parse_finite_number
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.lexical import LANGUAGE_TAG_PATTERN, SCHEME_PATTERN, skolem_iri_prefix
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
     ConstantTerm,
+    FilteredField,
     GeometryFormat,
     LookupTableExpression,
     MappingExpression,
@@ -34,6 +37,7 @@ from triplewire.clients.historic.plan import (
     QuadMappingRule,
     RowRejectionReason,
     SourceFieldReference,
+    StateFormat,
     TermMap,
     TermType,
     TimeFormat,
@@ -41,7 +45,6 @@ from triplewire.clients.historic.plan import (
     describe_expected_format,
     list_field_references,
 )
-from triplewire.clients.historic.sources.missing import build_missing_value_pattern, parse_finite_number
 
 from .terms import (
     RowRejected,
@@ -51,6 +54,7 @@ from .terms import (
     parse_geometry,
     parse_mixed_value,
     parse_number,
+    parse_state,
 )
 from .times import parse_time
 
@@ -254,6 +258,8 @@ class RowEvaluator:
                     texts.append(parse_mixed_value(value, value_format))
                 elif isinstance(value_format, NumberFormat):
                     texts.append(parse_number(value, value_format, datatype))
+                elif isinstance(value_format, StateFormat):
+                    texts.append(parse_state(value, value_format))
                 elif isinstance(value_format, GeometryFormat):
                     texts.append((parse_geometry(value, value_format), datatype))
                 else:
@@ -276,6 +282,12 @@ class RowEvaluator:
         name = "".join(self.build_texts(time_format.zone_field)).strip()
         return replace(time_format, zone=dict(time_format.zone_names).get(name, name) or _UNKNOWN_ZONE)
 
+    def is_row_selected(self, reference: SourceFieldReference) -> bool:
+        """Return whether a field applies to the row, which only a `FilteredField` may not."""
+        if not isinstance(reference, FilteredField):
+            return True
+        return any(str(key) in reference.names for key in _select_values(self.row, reference.key))
+
     def read_values(self, reference: SourceFieldReference) -> list[Any]:
         """Return the values that a reference selects, without nulls and markers of missing values."""
         if reference.concatenated_parts:
@@ -283,7 +295,12 @@ class RowEvaluator:
                 [part] if isinstance(part, str) else self.build_texts(part) for part in reference.concatenated_parts
             ]
             return list(map("".join, itertools.product(*parts)))
+        if not self.is_row_selected(reference):
+            return []
         values = _select_values(self.row, reference)
+        if reference.is_id:
+            ids = (read_id(each, trim=reference.is_trimmed) if type(each) is str else each for each in values)
+            values = [id_ for id_ in ids if id_ is not None]
         markers = reference.missing_value_markers
         return [value for value in values if not _is_marker(value, markers)] if markers else values
 

@@ -10,7 +10,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final, NamedTuple
+from urllib.parse import unquote
 
+from triplewire.broker.values.ids import PADDING
 from triplewire.clients.historic.conflicts import ValueConflicts, find_separating_columns, select_conflicting_groups
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
@@ -120,9 +122,17 @@ def preview_files(
             _add_source(preview, unpacked, source, max_values, max_quads)
     preview.quads = list(dict.fromkeys(preview.quads))
     preview.notes += describe_doubtful_patterns(mapping)
+    preview.notes += _describe_padded_ids(preview.readings)
     if is_in_1970(min((reading.time for reading in preview.readings if reading.time), default=None)):
         preview.notes.append(f"there are times in 1970: {ADVICE_FOR_1970}")
     return preview
+
+
+def _describe_padded_ids(readings: Iterable[Reading]) -> list[str]:
+    for sensor in dict.fromkeys(reading.sensor for reading in readings):
+        if any(part != part.strip(PADDING) for part in map(unquote, sensor.split("/"))):
+            return [f"the ID in <{sensor:.200}> has spaces around it: to remove them, write trim_ids = true"]
+    return []
 
 
 def map_all_rows(mapping: MappingPlan) -> ImportPreview:

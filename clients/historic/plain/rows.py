@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import chain, islice
+from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -21,7 +21,6 @@ from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
     ExpectedColumns,
-    count_required_cells,
     detect_checked_layout,
     join_preamble_cells,
 )
@@ -192,7 +191,7 @@ class SourceReader:
         is_multiline = source.multiline or text.encoding.startswith("utf-16")
         source = replace(source, delimiter=layout.delimiter)
         splitter = _CellSplitter(source)
-        required_cells = count_required_cells(columns, self._expected.names, layout.delimiter)
+        required_cells = self._expected.count_required_cells(columns, layout.delimiter)
         preamble_lines = set(layout.preamble_lines)
         preamble_cells = {join_preamble_cells(cells, len(columns)) for cells in layout.preamble_cells}
         other_cells = dict.fromkeys(self._expected.names) | _build_file_name_cells(file)
@@ -213,7 +212,7 @@ class SourceReader:
             elif len(cells) < required_cells:
                 yield SourceRow(file, number, record, {}, RowRejectionReason.TOO_FEW_COLUMNS)
             else:
-                yield SourceRow(file, number, record, other_cells | dict(zip(columns, cells, strict=False)))
+                yield SourceRow(file, number, record, other_cells | dict(zip_longest(columns, cells)))
 
     def _read_jsonl(self, file: Path, lines: Iterable[str]) -> Iterator[SourceRow]:
         list_path = parse_json_path(self._source.each) if self._source.each else None

@@ -31,7 +31,13 @@ from triplewire.clients.historic.parts.quarantine_folder import (
     write_local_quarantine,
 )
 from triplewire.clients.historic.parts.report import MappingReport
-from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan, MappingSource, override_source_paths
+from triplewire.clients.historic.plan import (
+    RDF_FORMATS,
+    MappingPlan,
+    MappingSource,
+    list_optional_fields,
+    override_source_paths,
+)
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.local_files import list_local_files
@@ -154,16 +160,17 @@ class _Run:
         return sorted(selected_rows, key=lambda row: format_file_uri(row.file))
 
     def _count_missing_cells(self, rows: Sequence[SourceRow], mapper: SourceMapper, source: MappingSource) -> None:
-        fields = {
-            field.name: field for inputs in mapper.rules_by_inputs for field in inputs if not field.concatenated_parts
-        }
-        self._missing_cells.update(dict.fromkeys(fields, 0))  # The report lists them in the mapping's order.
-        listed_value_pattern = build_listed_value_pattern(fields.values())
+        fields = list_optional_fields(self._plan, source.name)
+        # The report lists them in the mapping's order.
+        self._missing_cells.update(dict.fromkeys((field.name for field in fields), 0))
+        listed_value_pattern = build_listed_value_pattern(fields)
         for row in rows:
             if row.fault is not None:
                 continue
             evaluator = RowEvaluator(mapper, row.cells)
-            missing_names = [name for name, field in fields.items() if not evaluator.read_values(field)]
+            missing_names = [
+                field.name for field in fields if evaluator.is_row_selected(field) and not evaluator.read_values(field)
+            ]
             self._missing_cells.update(missing_names)
             pattern = RECORD_LIST_PATTERN if len(missing_names) == len(fields) else listed_value_pattern
             if fields and source.format == "jsonl" and re.search(pattern, row.text):

@@ -10,15 +10,20 @@ from functools import lru_cache
 from typing import Self
 from urllib.parse import quote
 
+from triplewire.broker.values.ids import PADDING
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.reading_values import is_failed_number
+from triplewire.broker.values.scales import Scale
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import (
+    MAX_SCALED_VALUE,
     GeometryFormat,
     MixedFormat,
     NumberFormat,
     PercentEncoding,
     RowRejectionReason,
+    StateFormat,
 )
 
 SPACE = " \t\r\n"
@@ -106,17 +111,18 @@ def parse_number(value: object, number_format: NumberFormat, datatype: str | Non
     """Parse a value as a number, and return its canonical form and datatype."""
     if isinstance(value, bool):
         raise RowRejected(RowRejectionReason.BAD_NUMBER)
-    if isinstance(value, int | float) and not number_format.scale_factor:
+    scale = number_format.scale
+    if isinstance(value, int | float) and scale is None:
         return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
         raise RowRejected(RowRejectionReason.NOT_A_VALUE)
     if isinstance(value, TypedText):
-        number_format = NumberFormat(scale_factor=number_format.scale_factor)
+        number_format = NumberFormat()
     if isinstance(value, str):
         value = value.strip(SPACE).removesuffix(number_format.suffix).replace("\u2212", "-")
     text = _normalize_separators(value.strip(SPACE), number_format) if isinstance(value, str) else repr(value)
-    if number_format.scale_factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-        text = _multiply(text, number_format.scale_factor)
+    if scale is not None and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
+        text = _apply_scale(text, scale)
     kind = datatype or f"{XSD}{_infer_number_type(text)}"
     if kind in (f"{XSD}double", f"{XSD}float"):
         return _parse_double(text), kind
@@ -129,17 +135,32 @@ def parse_mixed_value(value: object, mixed_format: MixedFormat) -> tuple[str, st
     """Parse a value as a number, a boolean or a string, and return its canonical form and datatype."""
     with suppress(RowRejected):
         return parse_number(value, mixed_format, f"{XSD}double")
-    text, _ = format_natural_value(value)
+    text = format_natural_value(value)[0].strip(PADDING)
+    if is_failed_number(text.removesuffix(mixed_format.suffix).strip(PADDING)):
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     if text.lower() in ("true", "false"):
         return text.lower(), f"{XSD}boolean"
     return text, None
 
 
-def _multiply(text: str, factor: str) -> str:
+def parse_state(value: object, state_format: StateFormat) -> tuple[str, str | None]:
+    """Translate a state, and return the canonical form and the datatype of its boolean."""
+    if not isinstance(value, str | int | float):
+        raise RowRejected(RowRejectionReason.NOT_A_VALUE)
+    state = state_format.states.translate(value.strip(PADDING) if isinstance(value, str) else value)
+    if state is None:
+        raise RowRejected(RowRejectionReason.UNKNOWN_STATE)
+    return format_natural_value(state)
+
+
+def _apply_scale(text: str, scale: Scale) -> str:
     try:
-        return f"{_round_to_places(Decimal(text), Decimal('1e-9')) * Decimal(factor):f}"  # Spark rounds so too.
+        number = _round_to_places(Decimal(text), Decimal("1e-9"))  # Spark rounds so too.
     except ArithmeticError:
         raise RowRejected(RowRejectionReason.BAD_NUMBER) from None
+    if number.copy_abs() >= (MAX_SCALED_VALUE // 100 if scale.is_rounded else MAX_SCALED_VALUE):
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
+    return f"{scale.apply(number):f}"
 
 
 def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str]:

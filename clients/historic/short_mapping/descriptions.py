@@ -18,6 +18,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Final
 
+from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS
 from triplewire.broker.values.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import LANGUAGE_TAG_PATTERN
@@ -36,7 +37,6 @@ from triplewire.clients.historic.plan import (
     list_field_references,
 )
 from triplewire.clients.historic.register import IN_REGISTER, REGISTER_CLASS, REGISTER_PROPERTY
-from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_VALUE_MARKERS
 
 from .names import PARSE_ERROR_PLACEHOLDER_IRI, WGS84_GEO_NAMESPACE, ResourceIriResolver
 from .observations import VALUE_DATATYPES, parse_time_format, parse_value_format

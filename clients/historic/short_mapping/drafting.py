@@ -19,6 +19,7 @@ from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, Perce
 from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
+from . import home_assistant
 from .column_units import (
     UNAMBIGUOUS_UNIT_SYMBOLS,
     UNIT_BY_AMBIGUOUS_SYMBOL,
@@ -38,6 +39,7 @@ from .draft_text import (
 )
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
 from .drafted_times import DetectedTimeColumns
+from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
 from .record_sample import RecordSample, open_record_sample
 from .roles import (
@@ -62,6 +64,7 @@ _MAX_SERIES_WITH_UNITS: Final = 100
 _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
 _GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
+_ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
 _TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
 _GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
@@ -82,20 +85,26 @@ class MappingDraft:
     examples: tuple[str, ...] = ()
     """The first value of each column, or an empty string."""
     states_sensor: bool = False
-    """Whether a line above the table names the sensor."""
+    """Whether a line above the table, or the layout of the file, names the sensor."""
     value_columns: tuple[str, ...] = ()
     """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
     header_line: int = 0
     """The number of the line that is used as the header, or 0 if there is none."""
 
 
-def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> MappingDraft:
+def draft_mapping(
+    path: Path, corrections: DraftCorrections | None = None, live_series: Sequence[LiveSeries] = ()
+) -> MappingDraft:
     """Draft a mapping for a table, a file of records or a folder, and check that it keeps the rows distinct.
+
+    The entities in an export of Home Assistant continue those of `live_series` that have similar names.
 
     Raises:
         SourceError: The file cannot be read, has no table, or lacks a column that `corrections` names.
     """
     corrections = corrections or DraftCorrections()
+    if home_assistant.is_home_assistant_export(path, corrections):
+        return _draft_home_assistant_export(path, corrections, live_series)
     if corrections.sensor_per_column:
         corrections = replace(corrections, sensor_columns=())
     format_ = detect_record_format(path)
@@ -128,6 +137,30 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
         states_sensor=not key.roles.sensor_columns and bool(find_sensor_name_above_table(sheet)),
         value_columns=value_columns,
         header_line=0 if header_index is None else header_index + 1,
+    )
+
+
+def _draft_home_assistant_export(
+    path: Path, corrections: DraftCorrections, live_series: Sequence[LiveSeries]
+) -> MappingDraft:
+    text, numeric_entities = home_assistant.draft_entities(path, corrections, live_series)
+    columns = home_assistant.COLUMNS
+    times = DetectedTimeColumns((columns.index(home_assistant.TIME_COLUMN),), "", values_include_time_zone=True)
+    roles = ColumnRoles(
+        measurement_columns=(columns.index(home_assistant.STATE_COLUMN),),
+        unit_columns=(),
+        sensor_columns=(columns.index(home_assistant.ENTITY_COLUMN),),
+        property_columns=(),
+    )
+    return MappingDraft(
+        text,
+        columns,
+        RowKey(times, roles),
+        series_names=numeric_entities[:_MAX_SERIES_WITH_UNITS],
+        examples=("",) * len(columns),
+        states_sensor=True,
+        value_columns=(home_assistant.STATE_COLUMN,),
+        header_line=1,
     )
 
 
@@ -165,11 +198,15 @@ def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
     return _check_rows(text, path, key.times) if key.surplus_values else ""
 
 
+def _find_entity_columns(sheet: CsvSample, roles: ColumnRoles) -> list[int]:
+    """Return the column of entities in an export of Home Assistant that has been edited, if there is one."""
+    return [index for index in roles.sensor_columns if _ENTITY_HEADER_REGEX.fullmatch(sheet.column_names[index])]
+
+
 def _find_series(sheet: CsvSample, roles: ColumnRoles) -> tuple[str, tuple[str, ...]]:
     """Return the column that says what the only value column measures, and its names, if there are several."""
-    entity_columns = [index for index in roles.sensor_columns if sheet.column_names[index] == "entity_id"]
     if len(roles.measurement_columns) == 1 and not roles.unit_columns:
-        for index in roles.property_columns[-1:] or entity_columns:
+        for index in roles.property_columns[-1:] or _find_entity_columns(sheet, roles):
             names = tuple(filter(None, sheet.distinct_column_cells(index)))
             if 1 < len(names) <= _MAX_SERIES_WITH_UNITS:
                 return sheet.column_names[index], names
@@ -266,6 +303,8 @@ def _find_guessed_keys(mapping_text: str) -> Iterator[str]:
     for line in mapping_text.splitlines():
         if header := _TABLE_HEADER_REGEX.match(line):
             prefix = f"{header[1]}."
+        elif prefix == "entities.names." and "  # guess: " in line:
+            yield "entities.names"
         elif guess := _GUESSED_KEY_REGEX.match(line):
             yield prefix + guess[1]
 
@@ -420,7 +459,7 @@ def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chos
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
     lines = []
     cells = sheet.distinct_column_cells(index)
-    if states := find_states(sheet, index, roles.property_columns):
+    if states := find_states(sheet, index, roles.property_columns or _find_entity_columns(sheet, roles)):
         lines.append(mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too"))
         cells = [cell for cell in cells if cell not in states]
     elif index in roles.text_value_columns:

@@ -20,6 +20,8 @@ A row produces one observation for each `[[observation]]` whose value is not nul
 consists of the base, `observation/`, the sensor, the property, the feature (if it comes from the row) and the
 time in UTC. So loading a row twice, or the same instant in another notation, gives the same observation.
 
+The table `[entities]` can replace `sensor` and the `[[observation]]` tables (`entities.py`).
+
 A mapping with `register` has only `[[description]]` tables (`descriptions.py`), and no observations.
 
 Vocabularies: https://www.w3.org/TR/vocab-ssn/ (2017), http://qudt.org/schema/qudt/, https://www.w3.org/TR/owl-time/.
@@ -49,6 +51,7 @@ from triplewire.clients.historic.sources.csv_layout import MAX_PREAMBLE_LINES, W
 from triplewire.clients.historic.sources.unpacked import remove_compression_suffix
 
 from .descriptions import parse_description_section
+from .entities import parse_entities_section
 from .names import DEFAULT_PREFIXES, ResourceIriResolver
 from .observations import parse_observation_sections
 from .table import ConfigTable
@@ -90,9 +93,14 @@ def parse_toml_mapping(values: dict[str, Any], path: Path) -> MappingPlan:
     if not re.fullmatch(IRI_PATTERN, base) or base[-1] not in "/#:":
         document.add_validation_problem("base", f"must be an IRI that ends in /, # or :, not {base!r}")
     source = parse_source_section(document.get_table("source"), path.parent)
-    resolver = ResourceIriResolver(base, _parse_prefixes(document.get_table("prefixes")), source)
+    prefixes = _parse_prefixes(document.get_table("prefixes"))
+    resolver = ResourceIriResolver(base, prefixes, source, document.get_boolean("trim_ids", default=False))
     register_iri = _parse_register_iri(document, resolver)
-    rules = parse_observation_sections(document, resolver) if register_iri is None else []
+    rules: list[QuadMappingRule] = []
+    if register_iri is None and "entities" in document:
+        source, rules = parse_entities_section(document, resolver)
+    elif register_iri is None:
+        rules = parse_observation_sections(document, resolver)
     description_sources, description_rules = _parse_description_sections(document, resolver, path.parent, register_iri)
     document.reject_unknown_keys()
     problems.raise_if_any()
@@ -102,7 +110,7 @@ def parse_toml_mapping(values: dict[str, Any], path: Path) -> MappingPlan:
 def _parse_register_iri(document: ConfigTable, resolver: ResourceIriResolver) -> str | None:
     """Return the IRI of the register, or None if the mapping is for observations."""
     if "register" not in document:
-        if "description" not in document or "observation" in document or "time" in document:
+        if "description" not in document or "time" in document or "observation" in document:
             return None
         document.add_validation_problem(
             "register", 'is missing: a mapping without observations needs a name, such as "register/stations"'

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeAlias
 from urllib.parse import quote
@@ -89,12 +89,13 @@ PARSE_ERROR_PLACEHOLDER_IRI = ResourceIriSpec(ConstantTerm("urn:nothing"), ("not
 class ResourceIriResolver:
     """A resolver from the resource names in a TOML mapping to IRIs, using the mapping's base IRI and prefixes.
 
-    Column names refer to the rows of `mapping_source`.
+    Column names refer to the rows of `mapping_source`. With `trims_ids`, their values lose their padding in names.
     """
 
     base_iri: str
     prefixes: dict[str, str]
     mapping_source: MappingSource
+    trims_ids: bool = False
 
     def resolve_iri(self, text: str) -> str:
         """Resolve an absolute IRI with or without angle brackets, a prefixed name, or a path relative to the base.
@@ -104,7 +105,7 @@ class ResourceIriResolver:
         """
         iri = self._expand_iri(text)
         if not re.fullmatch(IRI_PATTERN, iri):
-            raise MappingProblem(f"{iri!r} is not an IRI")
+            raise MappingProblem(f"{iri!r} is not an IRI{': write %20 for a space' if ' ' in iri else ''}")
         return iri
 
     def parse_field_reference(self, name: str) -> SourceFieldReference:
@@ -126,6 +127,9 @@ class ResourceIriResolver:
                 f"{name!r} matches several values: set the source's iterator to produce one row for each"
             )
         return SourceFieldReference(name, path)
+
+    def _parse_id_reference(self, name: str) -> SourceFieldReference:
+        return replace(self.parse_field_reference(name), is_id=True, is_trimmed=self.trims_ids)
 
     def parse_iri_setting(
         self, table: ConfigTable, name: str, builtin_names: dict[str, str] | None = None
@@ -167,10 +171,14 @@ class ResourceIriResolver:
         text = inner.get_string(present_keys[0])
         if present_keys[0] == "template":
             return self._parse_iri_template(text)
-        column = self.parse_field_reference(text)
+        has_names = "names" in inner or builtin_names is not None
+        # `names` can have an entry for an empty text.
+        column = (
+            self.parse_field_reference(text) if has_names and not self.trims_ids else self._parse_id_reference(text)
+        )
         if present_keys[0] == "iri":
             return ResourceIriSpec(column, (column,))
-        if "names" in inner or builtin_names is not None:
+        if has_names:
             table = dict(builtin_names or {})
             table |= {
                 key: names.parse_or_record_problem(key, partial(self.resolve_iri, names.get_string(key)), "")
@@ -180,7 +188,7 @@ class ResourceIriResolver:
         return ResourceIriSpec(StringTemplate((f"{self.base_iri}{name}/", column)), (column,))
 
     def _parse_iri_template(self, text: str) -> ResourceIriSpec:
-        parsed = parse_template(text, self.parse_field_reference)
+        parsed = parse_template(text, self._parse_id_reference)
         if isinstance(parsed, ConstantTerm):
             raise MappingProblem(f"{text!r} refers to no column: write it as a plain string")
         first_part = parsed.parts[0]

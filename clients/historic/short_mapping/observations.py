@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from decimal import Decimal
-from typing import Any
 from urllib.parse import quote
 
+from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.scales import format_scale_setting, parse_scale
+from triplewire.broker.values.states import format_states_setting, parse_states
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import MappingProblem
 from triplewire.clients.historic.execution.time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
@@ -22,15 +22,16 @@ from triplewire.clients.historic.plan import (
     NumberFormat,
     QuadMappingRule,
     SourceFieldReference,
+    StateFormat,
     StringTemplate,
     TermMap,
     TermType,
     TimeFormat,
+    ValueFormat,
     constant_iri_term_map,
     list_field_references,
 )
 from triplewire.clients.historic.references import parse_template
-from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_VALUE_MARKERS
 
 from .names import (
     OWL_TIME,
@@ -45,6 +46,7 @@ from .units import UNIT_IRI_BY_SYMBOL
 
 _MISSING_VALUE_POLICIES = ("skip", "reject")
 VALUE_DATATYPES = ("double", "decimal", "integer", "boolean", "string")
+_SCALE_KEYS = ("factor", "offset")
 _ISO_FORMAT = "iso"
 _NUMERIC_DATATYPES = VALUE_DATATYPES[:3]
 # A valid Spark datetime pattern has only these letters outside of quotes.
@@ -52,7 +54,7 @@ _VALID_SPARK_TIME_FORMAT_REGEX = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEX
 
 
 @dataclass(frozen=True, slots=True)
-class _SharedObservationSettings:
+class SharedObservationSettings:
     """The time, graph and IRI settings that all `[[observation]]` tables of a TOML mapping share."""
 
     iri_resolver: ResourceIriResolver
@@ -62,13 +64,24 @@ class _SharedObservationSettings:
     emits_sosa_phenomenon_time: bool
 
 
-def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
-    """Parse the `[[observation]]` tables of a TOML mapping into rules that turn rows into SOSA observations.
+@dataclass(frozen=True, slots=True)
+class ObservedSeries:
+    """The terms of the observations of one value column. `key` is the part of their IRIs before the time."""
 
-    Problems are recorded in the document.
-    """
+    key: IriPathParts
+    result: TermMap
+    sensor: ResourceIriSpec
+    property: ResourceIriSpec
+    unit: ResourceIriSpec | None = None
+    feature: ResourceIriSpec | None = None
+    procedure: ResourceIriSpec | None = None
+    is_required: bool = False
+
+
+def parse_shared_settings(document: ConfigTable, resolver: ResourceIriResolver) -> SharedObservationSettings:
+    """Parse `graph` and `[time]`. Problems are recorded in the document."""
     time_table = document.get_table("time")
-    shared = _SharedObservationSettings(
+    shared = SharedObservationSettings(
         resolver,
         _parse_required_iri_setting(document, "graph", resolver).term_map if "graph" in document else None,
         time_table.parse_or_record_problem(
@@ -78,19 +91,29 @@ def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResol
         time_table.get_boolean("phenomenon", default=False),
     )
     time_table.reject_unknown_keys()
+    return shared
+
+
+def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
+    """Parse the `[[observation]]` tables of a TOML mapping into rules that turn rows into SOSA observations.
+
+    Problems are recorded in the document.
+    """
+    shared = parse_shared_settings(document, resolver)
     tables = document.get_tables("observation")
     if not tables:
         document.add_validation_problem("observation", "is missing: add an [[observation]] table for each value column")
     rules: list[QuadMappingRule] = []
     paths_by_key: dict[IriPathParts, str] = {}
     for table in tables:
-        observation_rules, key = _parse_observation_section(table, document, shared)
+        series = _parse_observation_section(table, document, resolver)
+        key = series.key
         if key in paths_by_key:
             table.add_validation_problem(
                 "property", f"generates the same IRIs as {paths_by_key[key]}: set `name` in one of the two"
             )
         paths_by_key.setdefault(key, table.key_path)
-        rules += observation_rules
+        rules += build_observation_rules(series, shared)
         table.reject_unknown_keys()
     # These top-level keys are valid even if every observation overrides them.
     for name in ("sensor", "feature", "procedure", "gaps"):
@@ -115,27 +138,15 @@ def _parse_time_column_reference(time: ConfigTable, resolver: ResourceIriResolve
 
 
 def _parse_observation_section(
-    table: ConfigTable, document: ConfigTable, shared: _SharedObservationSettings
-) -> tuple[list[QuadMappingRule], IriPathParts]:
-    resolver = shared.iri_resolver
+    table: ConfigTable, document: ConfigTable, resolver: ResourceIriResolver
+) -> ObservedSeries:
     sensor = _parse_required_iri_setting(
         table if "sensor" in table or "sensor" not in document else document, "sensor", resolver
     )
     property_ = _parse_required_iri_setting(table, "property", resolver)
     feature = _parse_iri_setting_or_top_level(table, document, "feature", resolver)
     procedure = _parse_iri_setting_or_top_level(table, document, "procedure", resolver)
-    text = table.get_required("value")
-    value = table.parse_or_record_problem(
-        "value", lambda: resolver.parse_field_reference(str(text)), SourceFieldReference("")
-    )
-    datatype, number_format = parse_value_format(table)
-    missing_markers: tuple[str, ...] = (
-        (*DEFAULT_MISSING_VALUE_MARKERS, *resolver.mapping_source.nulls) if number_format is not None else ()
-    )
-    missing_markers += table.get_scalars_as_strings("nulls")
-    if number_format is not None and number_format.suffix:
-        missing_markers += tuple(f"{marker} {number_format.suffix}" for marker in missing_markers)
-    value = replace(value, missing_value_markers=tuple(dict.fromkeys(missing_markers)))
+    result = parse_result(table, resolver)
     gaps_table = table if "gaps" in table else document
     is_required = gaps_table.get_choice("gaps", _MISSING_VALUE_POLICIES, "skip") == "reject"
     key = (
@@ -144,23 +155,69 @@ def _parse_observation_section(
         *_property_iri_path_parts(table, property_),
         *_feature_iri_path_parts(feature, sensor),
     )
-    unit = _parse_unit(table, resolver) if "unit" in table else None
-    subject = _build_iri_with_timestamp("observation/", key, shared)
-    result = TermMap(value, TermType.LITERAL, datatype=datatype, value_format=number_format)
+    unit = parse_unit(table, resolver) if "unit" in table else None
+    return ObservedSeries(key, result, sensor, property_, unit, feature, procedure, is_required)
+
+
+def parse_result(table: ConfigTable, resolver: ResourceIriResolver, default_column: str = "") -> TermMap:
+    """Parse `value` and the keys that say how to read it, and return the term map of the simple result."""
+    text = table.get_string("value", default_column) if default_column else table.get_required("value")
+    value = table.parse_or_record_problem(
+        "value", lambda: resolver.parse_field_reference(str(text)), SourceFieldReference("")
+    )
+    markers = (*DEFAULT_MISSING_VALUE_MARKERS, *resolver.mapping_source.nulls)
+    datatype, number_format = parse_value_format(table)
+    value_format: ValueFormat | None = number_format
+    if (state_format := _parse_state_format(table)) is not None:
+        datatype, value_format = f"{XSD}boolean", state_format
+        markers = tuple(marker for marker in markers if not state_format.states.lists(marker))
+    elif number_format is None:
+        markers = ()
+    markers += table.get_scalars_as_strings("nulls")
+    if number_format is not None and number_format.suffix:
+        markers += tuple(f"{marker} {number_format.suffix}" for marker in markers)
+    value = replace(value, missing_value_markers=tuple(dict.fromkeys(markers)))
+    return TermMap(value, TermType.LITERAL, datatype=datatype, value_format=value_format)
+
+
+def _parse_state_format(table: ConfigTable) -> StateFormat | None:
+    lists = []
+    for key in ("on", "off"):
+        states = format_states_setting(table.get(key)) if key in table else []
+        if not isinstance(states, list) or not all(isinstance(state, str) for state in states):
+            table.add_validation_problem(key, f"must be a state or a list of states, not {states!r}")
+            return None
+        lists.append(tuple(states))
+    try:
+        if parse_states(*lists) is None:
+            return None
+    except ValueError as error:
+        table.add_validation_problem("on", error)
+        return None
+    if table.get_string("datatype", "boolean") != "boolean" or any(key in table for key in ("unit", *_SCALE_KEYS)):
+        table.add_validation_problem("on", "gives booleans, which have no other datatype, unit, factor or offset")
+    return StateFormat(*lists)
+
+
+def build_observation_rules(series: ObservedSeries, shared: SharedObservationSettings) -> list[QuadMappingRule]:
+    """Return the rules for the observations of a series."""
+    result = series.result
+    assert isinstance(result.expression, SourceFieldReference)
     linked_resources = {
-        "madeBySensor": sensor,
-        "observedProperty": property_,
-        "hasFeatureOfInterest": feature,
+        "madeBySensor": series.sensor,
+        "observedProperty": series.property,
+        "hasFeatureOfInterest": series.feature,
+        "usedProcedure": series.procedure,
     }
     rule = QuadMappingRule(
-        resolver.mapping_source.name,
-        subject,
+        shared.iri_resolver.mapping_source.name,
+        _build_iri_with_timestamp("observation/", series.key, shared),
         constant_iri_term_map(RDF + "type"),
         constant_iri_term_map(SOSA + "Observation"),
         shared.target_graph_map,
-        skip_if_null_fields=() if is_required else (value,),
+        skip_if_null_fields=() if series.is_required else (result.expression,),
     )
-    rules = [
+    return [
         rule,
         *(
             replace(
@@ -169,7 +226,7 @@ def _parse_observation_section(
                 object=entry.term_map,
                 rejects_row_on_null_term=local_name == "madeBySensor",
             )
-            for local_name, entry in (linked_resources | {"usedProcedure": procedure}).items()
+            for local_name, entry in linked_resources.items()
             if entry is not None
         ),
         replace(
@@ -182,12 +239,11 @@ def _parse_observation_section(
             rule,
             predicate=constant_iri_term_map(SOSA + "hasSimpleResult"),
             object=result,
-            rejects_row_on_null_term=is_required,
+            rejects_row_on_null_term=series.is_required,
         ),
-        *_build_qudt_quantity_rules(rule, result, unit, shared, key),
+        *_build_qudt_quantity_rules(rule, result, series.unit, shared, series.key),
         *(_build_phenomenon_time_rules(rule, shared) if shared.emits_sosa_phenomenon_time else ()),
     ]
-    return rules, key
 
 
 def _property_iri_path_parts(table: ConfigTable, property_: ResourceIriSpec) -> IriPathParts:
@@ -214,7 +270,7 @@ def _build_qudt_quantity_rules(
     rule: QuadMappingRule,
     result: TermMap,
     unit: ResourceIriSpec | None,
-    shared: _SharedObservationSettings,
+    shared: SharedObservationSettings,
     key: IriPathParts,
 ) -> Iterator[QuadMappingRule]:
     """Yield the mapping rules that give an observation a qudt:QuantityValue result, if it has a unit.
@@ -243,9 +299,7 @@ def _build_qudt_quantity_rules(
     )
 
 
-def _build_phenomenon_time_rules(
-    rule: QuadMappingRule, shared: _SharedObservationSettings
-) -> Iterator[QuadMappingRule]:
+def _build_phenomenon_time_rules(rule: QuadMappingRule, shared: SharedObservationSettings) -> Iterator[QuadMappingRule]:
     """Yield the rules for the phenomenon time, as an OWL-Time instant with one IRI for each time."""
     instant = _build_iri_with_timestamp("time", (), shared)
     yield replace(rule, predicate=constant_iri_term_map(SOSA + "phenomenonTime"), object=instant)
@@ -258,7 +312,7 @@ def _build_phenomenon_time_rules(
     )
 
 
-def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: _SharedObservationSettings) -> TermMap:
+def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: SharedObservationSettings) -> TermMap:
     """Return a term map for IRIs that concatenate the base IRI, `kind`, the segments in `key`, and the row's time.
 
     The time is in UTC, so that each instant has only one IRI.
@@ -277,11 +331,12 @@ def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: _SharedObser
     return TermMap(StringTemplate(tuple(parts)), TermType.IRI)
 
 
-def _build_time_literal(shared: _SharedObservationSettings, datatype: str) -> TermMap:
+def _build_time_literal(shared: SharedObservationSettings, datatype: str) -> TermMap:
     return TermMap(shared.time_column, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format)
 
 
-def _parse_unit(table: ConfigTable, resolver: ResourceIriResolver) -> ResourceIriSpec | None:
+def parse_unit(table: ConfigTable, resolver: ResourceIriResolver) -> ResourceIriSpec | None:
+    """Parse the key `unit`. Problems are recorded in the table."""
     if table.get_string("datatype", "double") in ("boolean", "string"):
         table.add_validation_problem("unit", f"a {table.get_string('datatype')} has no unit")
     return table.parse_or_record_problem(
@@ -353,8 +408,18 @@ def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: Resou
     return replace(time_format, zone_field=field, zone_names=tuple(zones.items()))
 
 
-def _is_valid_scale_factor(value: Any) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value) and value != 0
+def _parse_scale(table: ConfigTable, datatype: str) -> tuple[str, str]:
+    """Return the texts of `factor` and `offset`, which are empty if they are missing or invalid."""
+    factor, offset = (str(format_scale_setting(table.get(key))) if key in table else "" for key in _SCALE_KEYS)
+    key = "offset" if offset and not factor else "factor"
+    try:
+        scale = parse_scale(factor, offset)
+    except ValueError as error:
+        table.add_validation_problem(key, error)
+        return "", ""
+    if scale is not None and datatype not in _NUMERIC_DATATYPES:
+        table.add_validation_problem(key, f"applies only to numbers, not to the datatype {datatype}")
+    return factor, offset
 
 
 def parse_value_format(table: ConfigTable, datatype: str = "") -> tuple[str | None, NumberFormat | None]:
@@ -370,19 +435,9 @@ def parse_value_format(table: ConfigTable, datatype: str = "") -> tuple[str | No
             table.add_validation_problem(key, f"must be one separator character, not {text!r}")
     if decimal == grouping:
         table.add_validation_problem("grouping", f"can't be {grouping!r}, which is the decimal mark")
-    factor = table.get("factor")
-    if factor is not None and (name not in _NUMERIC_DATATYPES or not _is_valid_scale_factor(factor)):
-        table.add_validation_problem(
-            "factor", f"must be a nonzero number, and applies only to numeric values; got {factor!r}"
-        )
-        factor = None
+    factor, offset = _parse_scale(table, name)
     if name == "mixed":
         return None, MixedFormat(decimal, grouping, suffix=table.get_string("suffix"))
     if name in _NUMERIC_DATATYPES:
-        return XSD + name, NumberFormat(
-            decimal,
-            grouping,
-            "" if factor is None else f"{Decimal(str(factor)):f}",
-            table.get_string("suffix"),
-        )
+        return XSD + name, NumberFormat(decimal, grouping, factor, table.get_string("suffix"), offset)
     return (XSD + name if name != "string" else None), None

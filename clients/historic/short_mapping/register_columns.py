@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from triplewire.broker.values.missing import parse_finite_number
 from triplewire.clients.historic.geometries import convert_to_wkt
-from triplewire.clients.historic.sources.missing import parse_finite_number
 
 from .corrections import ColumnRole, DraftCorrections
 from .descriptions import BOOLEAN_BY_TEXT

@@ -27,6 +27,7 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
+from .home_assistant import is_home_assistant_export
 from .id_columns import ID_WORD_PATTERN, SENSOR_WORD_PATTERN, find_id_columns, has_iris
 from .register_columns import (
     NUMERIC_ROLES,
@@ -76,6 +77,8 @@ def draft_register(path: Path, corrections: DraftCorrections | None = None) -> R
     if corrections.kind == "readings" or (
         not corrections.kind and (corrections.time_columns or corrections.sensor_per_column)
     ):
+        return None
+    if is_home_assistant_export(path, corrections):
         return None
     try:
         with open_register_table(path, corrections) as table:

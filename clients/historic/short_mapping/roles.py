@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
-from triplewire.clients.historic.plan import TITLE_FIELD
-from triplewire.clients.historic.sources.missing import (
+from triplewire.broker.values.missing import (
     DEFAULT_MISSING_VALUE_MARKERS,
     build_missing_value_pattern,
     parse_finite_number,
 )
+from triplewire.clients.historic.plan import TITLE_FIELD
 
 from .id_columns import (
     find_sensor_column,

@@ -12,13 +12,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from triplewire.broker.values.missing import parse_finite_number
 from triplewire.clients.historic.plain.evaluation import select_json_values
 from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import flatten_record, format_cell, label_fields
 from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS
 from triplewire.clients.historic.plan import MESSAGE_FIELD
 from triplewire.clients.historic.references import JsonPathSteps
-from triplewire.clients.historic.sources.missing import parse_finite_number
 from triplewire.clients.historic.sources.unpacked import open_source_file
 from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN
 

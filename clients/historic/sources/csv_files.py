@@ -33,7 +33,6 @@ from .csv_layout import (
     WHITESPACE_DELIMITER,
     CsvLayout,
     ExpectedColumns,
-    count_required_cells,
     detect_checked_layout,
     join_preamble_cells,
 )
@@ -117,7 +116,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         )
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
         offset_check.add_file(Path(display_path(uri)), layout)
-        required_cells = count_required_cells(layout.columns, expected.names, layout.delimiter)
+        required_cells = expected.count_required_cells(layout.columns, layout.delimiter)
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding, required_cells)]
         group.uris.append(uri)
         preamble = [join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
+    FilteredField,
     MappingExpression,
     MappingPlan,
     MappingSource,
@@ -26,6 +27,7 @@ from triplewire.clients.historic.plan import (
     TimeFormat,
     ValueFormat,
     list_field_references,
+    list_optional_fields,
 )
 
 if TYPE_CHECKING:
@@ -58,11 +60,22 @@ _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9
 
 @dataclass(frozen=True, slots=True)
 class ExpectedColumns:
-    """The columns that a mapping uses, those among them that must hold times, and each time with its format."""
+    """The columns that a mapping uses, those among them that must hold times, and each time with its format.
+
+    With `has_short_rows`, a row may end after its time, because only some entities have the later columns.
+    """
 
     names: frozenset[str] = frozenset()
     time_column_names: frozenset[str] = frozenset()
     times: frozenset[tuple[SourceFieldReference, TimeFormat]] = frozenset()
+    has_short_rows: bool = False
+
+    def count_required_cells(self, columns: Sequence[str], delimiter: str) -> int:
+        """Return the fewest cells that a valid row can have."""
+        if not self.has_short_rows or delimiter == WHITESPACE_DELIMITER:
+            return count_required_cells(columns, self.names, delimiter)
+        positions = [position for position, name in enumerate(columns, start=1) if name in self.time_column_names]
+        return max(positions, default=len(columns))
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,7 +302,10 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     )
     # A row without an optional time, such as the date of a repair, is not a row of units.
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
-    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(formatted_times))
+    has_entities = any(isinstance(field, FilteredField) for field in list_optional_fields(mapping, source))
+    return ExpectedColumns(
+        frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(formatted_times), has_short_rows=has_entities
+    )
 
 
 def _iter_mapping_expressions(

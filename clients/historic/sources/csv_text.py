@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 
 from triplewire.clients.historic.errors import SourceError
@@ -10,7 +10,7 @@ from triplewire.clients.historic.errors import SourceError
 from .unpacked import decode_content, open_source_file
 
 
-def read_csv_lines(path: Path, encoding: str, errors: str = "replace") -> Iterator[str]:
+def read_csv_lines(path: Path, encoding: str, errors: str = "replace") -> Generator[str, None, None]:
     """Yield the lines of a possibly compressed file with their line endings. Detected UTF-16 overrides `encoding`.
 
     Raises:

@@ -13,12 +13,18 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
+from triplewire.broker.values.missing import build_missing_value_pattern, parse_finite_number
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.origins import FileOrigins, format_file_uri
 from triplewire.clients.historic.part_files import is_local_path
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD, MappingSource, SourceFieldReference
+from triplewire.clients.historic.plan import (
+    FILE_NAME_FIELD,
+    MESSAGE_FIELD,
+    FilteredField,
+    MappingSource,
+    SourceFieldReference,
+)
 
-from .missing import build_missing_value_pattern, parse_finite_number
 from .unpacked import SUFFIXES_READ_BY_SPARK
 
 PARSED_ROW_COLUMN: Final = "row"
@@ -128,6 +134,12 @@ class SourceTable:
             self._resolved_fields[reference] = self._resolve_field(reference)
         return self._resolved_fields[reference]
 
+    def is_row_selected(self, reference: SourceFieldReference) -> Column:
+        """Return whether a field applies to a row, which only a `FilteredField` may not."""
+        if not isinstance(reference, FilteredField):
+            return F.lit(True)
+        return self.resolve_field_reference(reference.key)[0].cast("string").isin(list(reference.names))
+
     def _resolve_field(self, reference: SourceFieldReference) -> tuple[Column, T.DataType]:
         if reference.name == FILE_NAME_FIELD and self.has_row_order:
             name = F.regexp_replace(F.substring_index(FILE_URI_COLUMN, "/", -1), _FILE_SUFFIX_PATTERN, "")
@@ -144,6 +156,8 @@ class SourceTable:
             type_ = row_type
         else:
             cell, type_ = self._resolve_field_in_struct_row(row_type, reference)
+        if isinstance(reference, FilteredField):
+            cell = F.when(self.is_row_selected(reference), cell)
         return (
             _null_if_missing_value_marker(cell, type_, reference.missing_value_markers)
             if reference.missing_value_markers

@@ -40,6 +40,8 @@ def digest_short_form(config: InputConfig, base: str) -> str:
     """Return the counterpart of `digest_conversion` for an input in the short form."""
     quantities = {name: _describe_quantity(quantity) for name, quantity in config.values.items()}
     paths = [config.sensor, config.time, config.property_, config.value, config.each]
+    if config.trim_ids:
+        paths.append("trim_ids")
     return _digest([base, quantities, paths, config.format, config.times, config.zone])
 
 

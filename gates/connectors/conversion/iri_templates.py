@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.values.ids import format_id
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.jsap.terms import expand_iri
 
@@ -27,17 +28,6 @@ class IriTemplate(NamedTuple):
         """
         text = format_id(value)
         return None if text is None else self.start + encode_iri_part(text) + self.end
-
-
-def format_id(value: object) -> str | None:
-    """Return the text of an ID, or None if it is missing or blank. Raise `ValueError` if it is invalid."""
-    if value is None:
-        return None
-    if type(value) not in {str, int}:
-        raise ValueError("an ID must be a string or a whole number")
-    text = str(value)
-    text.encode()  # raises a ValueError for a lone surrogate
-    return text if text.strip() else None
 
 
 def is_iri_template(type_name: str) -> bool:

@@ -22,6 +22,7 @@ from .paths import MessagePathContext
 from .reading_checks import check_readings
 from .repeated_hour import resolve_repeated_hour
 from .snapshot import load_before_update
+from .timeless_messages import TimelessReadings
 from .times import ReadingYearCheck
 from .values import ValueReader
 
@@ -49,6 +50,10 @@ class LongForm:
         self._time_name = config.newest_by.removeprefix("?")
         self._year_check = ReadingYearCheck(config)
         self._required_names = [name for name, variable in entry.forced_bindings.items() if variable.is_required]
+        self._timeless_by_name = {
+            name: TimelessReadings(f"{path}.bindings.{name}", config.bindings.get(name, name), 'write "$time"')
+            for name in sorted(self._value_reader.time_names)
+        }
         self.digest = digest_conversion(config, profile, update_id, broker_config.sparql)
         self.needs_parsed_json_body = self._value_reader.needs_parsed_json_body
         self.has_variable_graph = _has_variable_graph(entry.sparql)
@@ -60,8 +65,9 @@ class LongForm:
 
     @property
     def warning(self) -> str:
-        """A warning about times without a zone, or an empty string."""
-        return self._value_reader.warning
+        """A warning about missing times, or times without a zone, or an empty string."""
+        warnings = [timeless.warning for timeless in self._timeless_by_name.values()]
+        return "; ".join(filter(None, [*warnings, self._value_reader.warning]))
 
     def convert(self, contexts: Sequence[MessagePathContext], json_error: str, *, may_skip: bool) -> list[Element]:
         """Return an element for each context."""
@@ -78,6 +84,8 @@ class LongForm:
                 continue
             if may_skip and (absent := [name for name in self._required_names if values[name] is None]):
                 element.leave_out(ElementOutcome.SKIPPED, f"?{absent[0]} needs a value")
+                if self._config.filters and self._timeless_by_name.keys() >= set(absent):
+                    self._timeless_by_name[absent[0]].record(element.context)
                 continue
             try:
                 element.update = self._fill_update(values)

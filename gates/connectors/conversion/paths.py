@@ -21,7 +21,7 @@ from triplewire.gates.connectors.message import InputMessage
 from .exact_jsonpath import ExactJsonPathEnvironment
 
 _JSONPATH_ENVIRONMENT = ExactJsonPathEnvironment(strict=True)  # RFC 9535
-_TOPIC_LEVEL_PATH_PATTERN = re.compile(r"\$topic\.([1-9][0-9]{0,2})")
+_TOPIC_LEVEL_PATH_PATTERN = re.compile(r"\$topic\.([1-9][0-9]{0,2})(\.\.)?")
 _ARRAY_INDEX_PATTERN = re.compile(r"0|[1-9][0-9]{0,8}")
 # Wildcards, subscripts, quotes and escapes of other path languages. A unit, as in `temp[C]`, is part of a name.
 _INVALID_DOTTED_PATH_PATTERN = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\\.""")
@@ -78,7 +78,8 @@ def compile_variable_value_path(path: str, config: InputConfig, *, has_elements:
     if path in _MESSAGE_METADATA_GETTERS:
         return MessageValuePath(_MESSAGE_METADATA_GETTERS[path])
     if level := _TOPIC_LEVEL_PATH_PATTERN.fullmatch(path):
-        return _compile_topic_level_getter(int(level[1]), None if kind is None else TopicAddress.parse(config.url))
+        address = None if kind is None else TopicAddress.parse(config.url)
+        return _compile_topic_level_getter(int(level[1]), address, includes_rest=bool(level[2]))
     if path.startswith(("$message.", "$message/", "$message[")):
         subpath = path.removeprefix("$message")
         is_jsonpath = subpath.startswith("[") or (
@@ -126,14 +127,14 @@ def compile_json_elements_path(
     return elements
 
 
-def _compile_topic_level_getter(level: int, address: TopicAddress | None) -> MessageValuePath:
+def _compile_topic_level_getter(level: int, address: TopicAddress | None, *, includes_rest: bool) -> MessageValuePath:
     if address is not None and not address.topic.endswith("#"):
         count = strip_shared_subscription_prefix(address.topic).count("/") + 1
         if level > count:
             raise ValueError(f"the topic {address.topic} has no level {level}")
 
     def find(context: MessagePathContext) -> str | None:
-        levels = context.message.topic.split("/")
+        levels = context.message.topic.split("/", level - 1 if includes_rest else -1)
         return levels[level - 1] if level <= len(levels) else None
 
     return MessageValuePath(find)
@@ -147,7 +148,7 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
         return lambda value: _find_single_jsonpath_match(query, value, path)
     if path.startswith("$"):
         raise ValueError(
-            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $message.NAME, or a "
+            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $topic.2.., $message.NAME, or a "
             "JSONPath such as $.NAME"
         )
     names = path.split(".")

@@ -32,6 +32,7 @@ from .paths import MessagePathContext
 from .quantities import Finding, ListedQuantities, NamedQuantities
 from .repeated_hour import Report, resolve_repeated_hour_of_reports
 from .short_form_paths import MissingPartError, SensorTemplate, SettingPath, list_paths
+from .timeless_messages import TimelessReadings
 from .times import MessageTimestampParser, ReadingYearCheck
 
 _UPDATE = """\
@@ -40,6 +41,10 @@ INSERT {{ ?sensor ex:reading ?reading . ?reading ex:property ?property ; ex:valu
 WHERE {{ OPTIONAL {{ ?reading ex:value ?v }} OPTIONAL {{ ?reading ex:time ?t }} OPTIONAL {{ ?reading ex:unit ?u }} }}"""
 _XSD_DATETIME = f"{XSD}dateTime"
 _MAX_LISTED_PATHS = 100
+
+
+class _MissingTimeError(MissingPartError):
+    """A report has no time."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -73,6 +78,7 @@ class ShortForm:
         self._year_check = ReadingYearCheck(config)
         self._binder_with_unit = _create_binder(self._base, has_unit=True)
         self._binder_without_unit = _create_binder(self._base, has_unit=False)
+        self._timeless = TimelessReadings(f"{path}.time", self._time_path.text, "remove `time`")
         self._has_seen_message = False
         self._unseen_names = set(config.values)
         paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
@@ -83,8 +89,8 @@ class ShortForm:
 
     @property
     def warning(self) -> str:
-        """A warning about times without a zone, misleading IDs, and the entries of `values` that no message has had."""
-        warnings = [self._timestamp_parser.warning, self._sensor.warning]
+        """A warning about missing times and zones, misleading IDs, and entries of `values` that no message has had."""
+        warnings = [self._timeless.warning, self._timestamp_parser.warning, self._sensor.warning]
         entries = [
             f"{name} (at {' or '.join(quantity.path)})" if quantity.path else name
             for name, quantity in self._config.values.items()
@@ -98,6 +104,10 @@ class ShortForm:
         """Return an element for each value. If there is none at all, return one element with that reason."""
         reports = [self._read_report(context) for context in contexts]
         self._has_seen_message = True
+        if may_skip and self._config.filters:
+            for report in reports:
+                if report.findings and isinstance(report.error, _MissingTimeError):
+                    self._timeless.record(report.context)
         if self._config.zone:
             resolve_repeated_hour_of_reports([report for report in reports if report.error is None])
         results = [result for report in reports if report.findings for result in self._convert_report(report)]
@@ -150,7 +160,7 @@ class ShortForm:
         except ValueError as error:
             raise ValueError(f"{path.text}: {error}") from error
         if time is None or time == "":
-            raise MissingPartError(f"there is no time at {path.text}")
+            raise _MissingTimeError(f"there is no time at {path.text}")
         if isinstance(time, datetime):
             return time.isoformat().replace("+00:00", "Z")
         return time if isinstance(time, str) else str(time)  # which keeps a `RepeatedLocalTime`

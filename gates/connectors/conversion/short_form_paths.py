@@ -12,9 +12,9 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.values.ids import PADDING, format_id
 from triplewire.broker.values.iri_encoding import encode_iri_part
 
-from .iri_templates import format_id
 from .paths import MessagePathContext, compile_variable_value_path
 
 _PLACEHOLDER_PATTERN = re.compile(r"\{([^{}]+)\}")
@@ -34,13 +34,14 @@ class SettingPath:
         except ValueError as error:
             raise InvalidSetting(setting, f"{text!r}: {error}") from error
         self.text = text
+        self._trims_ids = config.trim_ids
         self.extract_value = path.extract_value
         self.needs_parsed_json_body = path.needs_parsed_json_body
 
     def read_id(self, context: MessagePathContext, noun: str) -> str:
         """Return the ID or name at the path. Raise `ValueError` if it is missing or invalid."""
         try:
-            text = format_id(self.extract_value(context))
+            text = format_id(self.extract_value(context), trim=self._trims_ids)
         except ValueError as error:
             raise ValueError(f"{self.text}: {error}") from error
         if text is None:
@@ -53,7 +54,7 @@ class SensorTemplate:
 
     Attributes:
         warning: A warning about the last ID that only looks like another, or an empty string. Such an ID is not
-            corrected, because a mapping does not correct it either.
+            corrected by default, because its sensor would get another IRI.
     """
 
     def __init__(self, setting: str, config: InputConfig, base: str) -> None:
@@ -74,9 +75,11 @@ class SensorTemplate:
         """Return the IRI of a message's sensor. Raise `ValueError` if an ID is missing or invalid."""
         ids = [path.read_id(context, "ID") for path in self.paths]
         for id_ in ids:
-            plain_id = unicodedata.normalize("NFC", " ".join(id_.split()))
+            plain_id = unicodedata.normalize("NFC", " ".join(id_.strip(PADDING).split()))
             if id_ != plain_id:
                 self.warning = f"{self._setting}: the ID {id_!a:.50} is another sensor than {plain_id!a:.50}"
+            if id_ != id_.strip(PADDING):
+                self.warning += "; to remove the padding, as an import of CSV does, write trim_ids = true"
         return self._join([encode_iri_part(id_) for id_ in ids])
 
     def _join(self, ids: list[str]) -> str:

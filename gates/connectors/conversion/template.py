@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Container, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from fnmatch import translate
 from itertools import islice
 from typing import Any
 
@@ -46,6 +48,8 @@ class MessageToUpdateConverter:
         form_class = ShortForm if config.is_short_form else LongForm
         self._form = form_class(path, config, broker_config or Config())
         self._config = config
+        # Only * is a wildcard, because topics can have the others.
+        self._ignored_topics = [re.compile(translate(re.sub(r"[?[]", r"[\g<0>]", text))) for text in config.ignore]
         self.digest = self._form.digest
         self.has_variable_graph = self._form.has_variable_graph
         self.iri_templates = self._form.iri_templates
@@ -73,6 +77,8 @@ class MessageToUpdateConverter:
             RequestTooLarge: If the message exceeds `document_bytes` or `elements`.
         """
         config = self._config
+        if any(pattern.match(message.topic) for pattern in self._ignored_topics):
+            return _skip_message(message, "the topic is in `ignore`")
         if message.is_mqtt_retained and not config.retained:
             return _skip_message(message, "the message is retained")
         if self._is_deletion_marker(message) and not self._can_apply_without_body(message):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from decimal import Decimal
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.reading_values import NUMBER_PATTERN
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.jsap.terms import ForcedBinding, expand_iri
@@ -27,7 +27,6 @@ _NEVER_EMPTY_DATATYPES = {
     *_DATETIME_DATATYPES,
     *(XSD + name for name in ("decimal", "double", "float", "boolean", "date", "time", "duration")),
 }
-NUMBER_PATTERN = re.compile(r"\s*+[+-]?([0-9]++\.?[0-9]*+|\.[0-9]++)([eE][+-]?[0-9]{1,3})?\s*+", re.ASCII)
 
 
 class ValueReader:

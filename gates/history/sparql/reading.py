@@ -49,34 +49,42 @@ class Read(NamedTuple):
         }
 
 
-def read_tables(reads: Sequence[Read], keys: Mapping[str, set[Term]], now_us: int, deadline: ReadDeadline) -> list[str]:
-    """Return the rows of each read for a VALUES block. `keys` has the results of the keys queries that apply.
+def read_tables(
+    reads: Sequence[Read], keys: Mapping[str, set[Term]], now_us: int, deadline: ReadDeadline
+) -> tuple[list[str], str]:
+    """Return the rows of each read for a VALUES block, and the first warning of a read, if any.
+
+    `keys` has the results of the keys queries that apply.
 
     Raises:
         BrokerError: A range is incomplete, the reads together exceed a limit, or a file cannot be read.
     """
     tables = [""] * len(reads)
     row_count = 0
+    first_warning = ""
     for history in dict.fromkeys(read.history for read in reads):
         with open_snapshot(history, deadline) as snapshot:
             for index, read in enumerate(reads):
                 if read.history is history:
-                    rows = _read_rows(read, snapshot, keys, now_us)
+                    rows, warning = _read_rows(read, snapshot, keys, now_us)
+                    first_warning = first_warning or warning
                     tables[index] = "".join(rows)
                     row_count += len(rows)
                     if row_count > MAX_ROWS or sum(map(len, tables)) > MAX_RESPONSE_CHARS:
                         raise RequestTooLarge(_TOO_LARGE_MESSAGE)
-    return tables
+    return tables, first_warning
 
 
-def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Term]], now_us: int) -> list[str]:
+def _read_rows(
+    read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Term]], now_us: int
+) -> tuple[list[str], str]:
     _check_age(read, now_us)
     key_terms = list(read.selection.key_terms)
     for position, keys_query in read.list_keys_queries().items():
         if keys_query in keys:
             terms = tuple(term for term in keys[keys_query] if not isinstance(term, Triple))
             if not terms:  # an empty tuple in `key_terms` would select all keys
-                return []
+                return [], ""
             key_terms[position] = terms
     selection = replace(read.selection, key_terms=tuple(key_terms))
     try:
@@ -92,7 +100,7 @@ def _read_rows(read: Read, snapshot: HistorySnapshot, keys: Mapping[str, set[Ter
     tsv = page.tsv
     if "local_time" in read.clause.variables:
         tsv = _add_local_times(tsv, selection.zone)
-    return format_rows(tsv, read.clause.variables)
+    return format_rows(tsv, read.clause.variables), page.warning
 
 
 def _add_local_times(tsv: str, zone: tzinfo) -> str:

@@ -86,9 +86,11 @@ class HistoryQueryRunner:
         sparql, reads, now_us = plan
 
         async def start_with_keys(keys: dict[str, set[Term]]) -> QueryResultStream:
-            rows = await self._threads.run(partial(read_tables, reads, keys, now_us))
+            rows, warning = await self._threads.run(partial(read_tables, reads, keys, now_us))
             tables = QueryTables(rows, keys, now_us * 1000, started_at)
-            return await start_query(replace(query, sparql=sparql, original_sparql=query.sparql, tables=tables))
+            results = await start_query(replace(query, sparql=sparql, original_sparql=query.sparql, tables=tables))
+            results.warning = warning
+            return results
 
         keys_queries = {text for read in reads for text in read.list_keys_queries().values()}
         keys: dict[str, set[Term]] = {}

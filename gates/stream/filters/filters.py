@@ -43,7 +43,7 @@ TripleFilterTerm: TypeAlias = "NamedNode | Literal | str"  # A string is a varia
 
 _TERMS_PER_TRIPLE_PATTERN = 3
 _TRIPLE_PATTERN_TERM_REGEX = re.compile(
-    r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
+    r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\x00-\x20]*>)?)\s*"""
 )
 _RDF_TYPE = NamedNode(f"{RDF}type")
 

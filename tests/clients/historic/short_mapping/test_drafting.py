@@ -10,11 +10,11 @@ import pytest
 from support.mapping_files import form
 from support.plain_mapping import draft_mapping_from_csv
 
+from triplewire.broker.values.missing import build_missing_value_pattern
 from triplewire.clients import cli
 from triplewire.clients.historic.errors import MappingError, SourceError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
-from triplewire.clients.historic.sources.missing import build_missing_value_pattern
 
 LOGGER_FILE = (
     '"TOA5","Roof","CR1000X"\n"TIMESTAMP","RECORD","AirTC_Avg","RH"\n"TS","RN","Deg C","%"\n"","","Avg","Smp"\n'

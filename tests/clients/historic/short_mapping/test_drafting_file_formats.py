@@ -172,7 +172,7 @@ FILES_BY_PRODUCER = {
     ),
     "Home Assistant, history": (
         "entity_id,state,last_changed\nsensor.hall,21.3,2024-01-01T00:00:12.345Z\nsensor.hall,unavailable,2024-01-01T00:05:00.000Z\n",
-        [("sensor.hall", "state", "2024-01-01T00:00:12.345Z", 21.3, "")],
+        [("hall", "state", "2024-01-01T00:00:12.345Z", 21.3, "")],
     ),
     "InfluxDB, command line": (
         "name,time,temperature\nclimate,1704067200000000000,21.5\nclimate,1704067260000000000,21.6\n",

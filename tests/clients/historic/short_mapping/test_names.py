@@ -50,18 +50,19 @@ def test_sensor_given_as_string_resolves_to_constant_iri_identified_by_its_last_
 
 
 def test_sensor_given_as_column_gives_iri_template_of_base_sensor_and_cell_value():
-    column = SourceFieldReference("station")
+    column = SourceFieldReference("station", is_id=True)
     assert parse_sensor_name({"column": "station"}) == ResourceIriSpec(
         StringTemplate((BASE + "sensor/", column)), (column,)
     )
 
 
 def test_sensor_given_as_iri_column_uses_the_cell_value_as_its_iri():
-    assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(SourceFieldReference("s"), (SourceFieldReference("s"),))
+    column = SourceFieldReference("s", is_id=True)
+    assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(column, (column,))
 
 
 def test_sensor_iri_template_is_resolved_against_the_base_iri_or_its_prefix():
-    a, b = SourceFieldReference("a"), SourceFieldReference("b")
+    a, b = SourceFieldReference("a", is_id=True), SourceFieldReference("b", is_id=True)
     assert parse_sensor_name({"template": "x/{a}-{b}"}) == ResourceIriSpec(
         StringTemplate((BASE + "x/", a, "-", b)), (a, "/", b)
     )

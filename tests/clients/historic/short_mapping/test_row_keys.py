@@ -50,8 +50,8 @@ FILES = {
         [("x/a", "v", T8, 1, ""), ("x/b", "v", T8, 2, ""), ("y/a", "v", T8, 5, "")],
     ),
     "rooms that share no time": (f"t,room,v\n{T8},a,1\n{T9},b,2\n", [("a", "v", T8, 1, ""), ("b", "v", T9, 2, "")]),
-    "Home Assistant, mostly states": (
-        "entity_id,state,last_changed\n"
+    "mostly states": (
+        "device,state,last_changed\n"
         + "".join(f"switch.a,{('on', 'off')[n % 2]},2025-02-01T00:00:00.{n:04}Z\n" for n in range(1200))
         + f"sensor.b,unavailable,{T8}\nsensor.b,4.5,{T9}\n",
         [("sensor.b", "state", T9, 4.5, "")],

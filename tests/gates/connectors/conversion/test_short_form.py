@@ -242,9 +242,72 @@ def test_id_that_only_looks_like_another_is_kept_with_a_warning(id_):
     assert bool(converter.warning) == (id_ != "Tür 1")
 
 
+def test_reading_that_is_skipped_for_its_missing_time_gives_a_warning():
+    converter = create_converter(values=["v"], time="last_seen", filters=True)
+    converter.convert(build_message({"id": "a", "v": 1, "last_seen": "2026-05-04T12:00:00Z"}))
+    converter.convert(build_message({"id": "a", "other": 1}))
+    assert not converter.warning
+    converter.convert(build_message({"id": "b", "v": 1}, "devices/b"))
+    converter.convert(build_message({"id": "a", "v": 2, "last_seen": "2026-05-04T12:01:00Z"}))
+    assert "last_seen" in converter.warning
+    assert "devices/b" in converter.warning
+
+
+def test_update_that_is_skipped_for_its_missing_time_gives_a_warning():
+    update = "INSERT DATA { <urn:s> <urn:v> ?v ; <urn:at> ?at }"
+    types = {"v": "xsd:decimal", "at": "xsd:dateTime"}
+    converter = create_converter(sensor="", update=update, types=types, filters=True)
+    converter.convert(build_message({"other": 1}))
+    assert not converter.warning
+    converter.convert(build_message({"v": 1}))
+    assert "bindings.at" in converter.warning
+
+
+def test_remaining_levels_of_a_topic_name_the_sensor_unless_the_topic_is_ignored():
+    ignore = ["*/set", "z/bridge/*", "z/what?", "z/[ab]"]
+    converter = create_converter(url="mqtt://127.0.0.1:1/z/#", sensor="$topic.2..", values=["v"], ignore=ignore)
+    ignored = [converter.convert(build_message({"v": 1}, f"z/{name}")) for name in ("a/b/set", "bridge/x/y", "[ab]")]
+    assert not any(message.updates or message.dropped for message in ignored)
+    names = ("a", "cellar/boiler", "cellar/freezer", "reset", "whats")
+    readings, _ = apply(*(converter.convert(build_message({"v": 1}, f"z/{name}")) for name in names))
+    assert readings == [[f"{encode_iri_part(name)}/v", 1] for name in names]
+
+
+def test_converted_number_is_exact_and_its_range_is_in_the_new_unit():
+    values = {"v": {"factor": 0.001, "unit": "kWh", "range": [0, 10]}}
+    elements = [convert({"id": "a", "v": value}, values=values).elements[0] for value in (1100, 10001, "1 kWh")]
+    assert str(elements[0].values["value"]) == "1.1"
+    assert [element.update is not None for element in elements] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    "quantity",
+    [
+        {"factor": 0},
+        {"factor": "a"},
+        {"factor": True},
+        {"offset": float("inf")},
+        {"on": "heat"},
+        {"on": "heat", "off": ["idle", "HEAT"]},
+        {"on": 1, "off": 0, "unit": "W"},
+    ],
+)
+def test_invalid_conversion_is_refused(quantity):
+    with pytest.raises(ConfigError, match=r"inputs\.a\.values\.v"):
+        create_converter(values={"v": quantity})
+
+
+@pytest.mark.parametrize("settings", [{"ignore": ["*/set"]}, {"ignore": ["+/set"], "url": "mqtt://127.0.0.1:1/#"}])
+def test_ignore_that_cannot_match_is_refused(settings):
+    with pytest.raises(ConfigError, match=r"inputs\.a\.ignore"):
+        create_converter(values=["v"], **settings)
+
+
 def test_digest_changes_with_each_setting_that_changes_the_readings():
     changes = [{}, {"sensor": "x"}, {"time": "x"}, {"base": "urn:x:"}, {"property": "x"}, {"each": "x"}]
     changes += [{"values": {"v": entry}} for entry in ("x", {"unit": "x"}, {"range": [0, 1]})]
+    changes += [{"values": {"v": entry}} for entry in ({"factor": 2}, {"offset": 2}, {"on": 1, "off": 0})]
+    changes += [{"trim_ids": True}, {"zone": "UTC", "time": "x"}]
     digests = {create_converter(**{"values": ["v"], **change}).digest for change in changes}
     assert len(digests) == len(changes)
 

@@ -1,4 +1,4 @@
-"""Markers that files use for a missing measurement: words such as "N/A", and impossible numbers such as -999."""
+"""Markers for a missing measurement: words such as "N/A", and impossible numbers such as -999."""
 
 from __future__ import annotations
 

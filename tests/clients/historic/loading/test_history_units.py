@@ -1,0 +1,65 @@
+"""The warnings about a history that would get a quantity in two units, from its inputs and from a backfill."""
+
+from __future__ import annotations
+
+import pytest
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.short_form import describe_changed_units, find_units
+from triplewire.broker.config.short_form import describe_mixed_units as describe_mixed_inputs
+from triplewire.clients.historic.loading.history_units import (
+    describe_mixed_units,
+    describe_unchecked_units,
+    find_mapped_units,
+)
+from triplewire.clients.historic.mappings import read_mapping
+
+OBSERVATION = 'sensor = "s"\nobservation = [{ value = "value", %s }]'
+ENTITIES = """entities.column = "kind"
+entities.value = "value"
+entities.names.a = { sensor = "a", property = "energy", unit = "kWh" }
+entities.names.b = { sensor = "b", property = "energy", unit = "%s" }"""
+
+
+def build_config(**history_and_unit_by_input):
+    inputs = {
+        name: {"receive": True, "sensor": "id", "history": history, "values": {"energy": {"unit": unit}}}
+        for name, (history, unit) in history_and_unit_by_input.items()
+    }
+    return build_section(Config, {"inputs": inputs})
+
+
+def test_only_inputs_of_one_history_must_agree_on_a_unit():
+    config = build_config(a=("h", "kWh"), b=("other", "Wh"), c=("h", ""), d=("h", "Wh"), e=("h", "kWh"), f=("", "J"))
+    assert [warning.split()[0] for warning in describe_mixed_inputs(config)] == ["inputs.d.values.energy"]
+
+
+def test_reload_warns_of_a_new_unit_only_in_the_same_history():
+    earlier = build_config(a=("h", "Wh"), b=("h", "Wh"), c=("h", ""))
+    later = build_config(a=("h", "kWh"), b=("new", "kWh"), c=("h", "kWh"), d=("h", "kWh"))
+    assert [warning.split()[0] for warning in describe_changed_units(earlier, later)] == ["inputs.a.values.energy"]
+
+
+@pytest.mark.parametrize(
+    ("live_unit", "tables", "warning_count", "note_count"),
+    [
+        ("kWh", OBSERVATION % 'property = "energy", unit = "kW h"', 0, 0),
+        ("kWh", OBSERVATION % 'property = "energy", unit = "Wh"', 1, 0),
+        ("kWh", OBSERVATION % 'property = "other", unit = "Wh"', 0, 0),
+        ("kWh", OBSERVATION % 'property = "energy"', 0, 1),
+        ("therm", OBSERVATION % 'property = "energy", unit = "Wh"', 0, 1),
+        ("kWh", OBSERVATION % 'property = { template = "{kind}" }, unit = { column = "unit" }', 1, 0),
+        ("Wh", OBSERVATION % 'property = { template = "{kind}" }, unit = { column = "unit" }', 0, 0),
+        ("kWh", ENTITIES % "kWh", 0, 0),
+        ("kWh", ENTITIES % "Wh", 1, 0),
+        ("", ENTITIES % "Wh", 1, 0),
+    ],
+)
+def test_backfill_is_compared_with_the_inputs(tmp_path, live_unit, tables, warning_count, note_count):
+    (tmp_path / "a.csv").write_text("time,kind,value,unit\n2026-01-01,energy,1,Wh\n2026-01-01,power,1,W\n")
+    (tmp_path / "a.toml").write_text(
+        f'base = "http://example.org/"\nsource.path = "a.csv"\ntime.column = "time"\n{tables}'
+    )
+    units = find_mapped_units(read_mapping(tmp_path / "a.toml")), find_units("h", build_config(a=("h", live_unit)))
+    assert len(list(describe_mixed_units(*units))) == warning_count
+    assert len(list(describe_unchecked_units(*units))) == note_count
