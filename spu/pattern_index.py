@@ -18,7 +18,7 @@ from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta, QuadPattern, Term
-from triplewire.spu.analysis.occurrence import GraphSet
+from triplewire.spu.analysis.occurrence import Anchor, GraphSet
 
 KeyT = TypeVar("KeyT", bound="Hashable")
 
@@ -49,6 +49,13 @@ class WildcardQuadPattern(NamedTuple):
     predicate: Term | None
     object: Term | None
     graph: GraphNameOrKind
+
+
+class AnchoredPattern(NamedTuple):
+    """A mask whose quads matter only if each of the `anchors` can be reached from them."""
+
+    mask: WildcardQuadPattern
+    anchors: tuple[Anchor, ...] = ()
 
 
 def list_graph_masks(graphs: GraphSet, name: Term | None = None) -> list[GraphNameOrKind]:

@@ -175,6 +175,12 @@ class QueryClock:
         """
         self._watched_links = {link for _, link, _ in self._find_linked_sources(analysis) if link is not None}
 
+    def reads_predicate(self, predicate: Term | None) -> bool:
+        """Check whether `update_deadlines_after_write` must see all changed quads of a predicate. None is any."""
+        predicates = {source.predicate for source in self.time_dependence.timestamp_sources}
+        predicates.update(link.predicate for link in self._watched_links)
+        return predicate is None or None in predicates or predicate in predicates
+
     def _find_linked_sources(
         self, analysis: QueryAnalysis
     ) -> Iterator[tuple[TimestampSource, _SubjectLink | None, Term | None]]:

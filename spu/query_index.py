@@ -6,12 +6,13 @@ queries about different things: every new observation matches `?o :value ?v`, wh
 (`spu/analysis/join_paths.py`). The index follows each route once, however many queries have it, and returns only the
 queries whose anchor it has reached.
 
-The dataflow does not use anchors. It registers plain patterns with `add_patterns`.
+A plan of the dataflow brings its own patterns and anchors (`spu/dataflow/anchors.py`) to `add_patterns`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator
+from functools import partial
 from itertools import chain
 from typing import Generic, TypeVar
 
@@ -23,7 +24,7 @@ from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, Anchor, Qu
 
 from .lookups.neighbors import NeighborCache
 from .lookups.routes import LookupLimitExceeded, RouteWalker
-from .pattern_index import QuadPatternIndex, WildcardQuadPattern, list_graph_masks
+from .pattern_index import AnchoredPattern, QuadPatternIndex, WildcardQuadPattern, list_graph_masks
 
 KeyT = TypeVar("KeyT", bound="Hashable")
 
@@ -94,15 +95,27 @@ class AffectedQueryIndex(Generic[KeyT]):
                 self._keys_in_pattern_index.add(key)
                 self._pattern_index.add(key, _build_masks([pattern]))
 
-    def add_patterns(self, key: KeyT, patterns: Iterable[WildcardQuadPattern]) -> None:
-        """Index a query that is affected by exactly the quads which match one of `patterns`."""
-        self._keys_in_pattern_index.add(key)
-        self._pattern_index.add(key, patterns)
+    def add_patterns(self, key: KeyT, patterns: Collection[AnchoredPattern]) -> None:
+        """Index a query that only the quads of some `patterns` can affect."""
+        plain_masks = {mask for mask, anchors in patterns if not anchors}
+        if plain_masks:
+            self._keys_in_pattern_index.add(key)
+            self._pattern_index.add(key, plain_masks)
+        for mask, anchors in patterns:
+            if mask not in plain_masks:
+                # Any one anchor is enough. One that few other queries have is the most likely to tell them apart.
+                self._add_anchor(key, mask, min(anchors, key=partial(self._count_other_keys, key, mask)))
 
-    def remove_patterns(self, key: KeyT, patterns: Iterable[WildcardQuadPattern]) -> None:
+    def _count_other_keys(self, key: KeyT, mask: WildcardQuadPattern, anchor: Anchor) -> int:
+        queries = self._queries_by_route.get((mask, anchor.route))
+        keys = () if queries is None else queries.keys_by_constant.get(anchor.constant, ())
+        return len(keys) - (key in keys)
+
+    def remove_patterns(self, key: KeyT, patterns: Collection[AnchoredPattern]) -> None:
         """Undo `add_patterns`."""
         self._keys_in_pattern_index.discard(key)
-        self._pattern_index.remove(key, patterns)
+        self._pattern_index.remove(key, [pattern.mask for pattern in patterns])
+        self._remove_anchors(key)
 
     def _add_anchor(self, key: KeyT, mask: WildcardQuadPattern, anchor: Anchor) -> None:
         queries = self._queries_by_route.get((mask, anchor.route))
@@ -119,6 +132,9 @@ class AffectedQueryIndex(Generic[KeyT]):
         masks = list(_build_masks(analysis.triple_patterns))
         for index in (self._pattern_index, self._blank_subject_index, self._graph_existence_index):
             index.remove(key, masks)
+        self._remove_anchors(key)
+
+    def _remove_anchors(self, key: KeyT) -> None:
         for mask, (route, constant) in self._anchors_by_key.pop(key, ()):
             keys_by_constant = self._queries_by_route[mask, route].keys_by_constant
             del keys_by_constant[constant][key]

@@ -126,6 +126,9 @@ class Core:
         store: The store to write to.
         subscriptions: The registry of subscriptions.
         background: The evaluator for queries that are too slow for the core. Without it, their subscriptions fail.
+
+    Attributes:
+        has_rules_to_compile: Whether clock ticks have yet to finish compiling a new plan. Any thread may read it.
     """
 
     def __init__(
@@ -149,12 +152,12 @@ class Core:
         # The trace and the start time of the current request.
         self._request_trace: Trace | None = None
         self._request_time_ns = 0
-        self._has_rules_to_compile = False
+        self.has_rules_to_compile = False
 
     @property
     def next_clock_tick_at_ns(self) -> int | None:
         """The time at which the core needs its next `ClockTick`, in nanoseconds since 1970. Any thread may read it."""
-        if self._has_rules_to_compile or self.clock_hold.needs_release:
+        if self.has_rules_to_compile or self.clock_hold.needs_release:
             return self._request_time_ns
         return self._query_deadline_schedule.next_deadline_ns
 
@@ -178,7 +181,7 @@ class Core:
         queue = self._subscriptions.network.compile_queue
         if queue:
             queue.run(_MAX_COMPILATION_S)
-        self._has_rules_to_compile = bool(queue)
+        self.has_rules_to_compile = bool(queue)
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
         """Apply an update on the calling thread if it is known to be fast. Otherwise change nothing and return None."""
@@ -214,6 +217,14 @@ class Core:
     def is_subscription_lagging(self, spuid: str) -> bool:
         """Check whether the results that a subscription has received can be older than the dataset."""
         return self._background is not None and self._background.is_lagging(spuid)
+
+    @property
+    def has_lagging_subscriptions(self) -> bool:
+        """Whether `is_subscription_lagging` can be true for any subscription."""
+        background = self._background
+        return background is not None and (
+            background.is_loading_initial_results or self._subscriptions.has_background_groups
+        )
 
     def list_outdated_subscribers(self) -> set[SubscriberId]:
         """Return the subscribers that wait for a background evaluation, and so lack changes of the current dataset."""

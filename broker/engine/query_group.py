@@ -16,7 +16,7 @@ from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDe
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.explanation import NO_EXACT_DELTAS_REASON
 from triplewire.spu.instances import QueryTemplateInstance
-from triplewire.spu.pattern_index import WildcardQuadPattern
+from triplewire.spu.pattern_index import AnchoredPattern
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import EvaluationStrategy, Spu
@@ -51,7 +51,7 @@ class QueryGroup:
     subscriptions_by_instance: dict[QueryTemplateInstance, Subscription | dict[str, Subscription]] = field(
         default_factory=dict
     )
-    indexed_patterns: frozenset[WildcardQuadPattern] = frozenset()
+    indexed_patterns: tuple[AnchoredPattern, ...] = ()
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 

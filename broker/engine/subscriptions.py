@@ -50,7 +50,7 @@ from triplewire.spu.dataflow.unit import DataflowSpu
 from triplewire.spu.explanation import NO_EXACT_DELTAS_REASON, describe_time_dependence
 from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 from triplewire.spu.lookups.neighbors import NeighborCache
-from triplewire.spu.pattern_index import WildcardQuadPattern
+from triplewire.spu.pattern_index import AnchoredPattern
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.query_index import AffectedQueryIndex
 from triplewire.spu.timestamp_changes import TimestampChangeCache
@@ -101,12 +101,14 @@ class SubscriptionRegistry:
         self._neighbor_cache = NeighborCache()
         self.result_cache = InitialResultCache()
         self._query_index: AffectedQueryIndex[QueryGroup] = AffectedQueryIndex(self._neighbor_cache)
+        self._collecting_groups: set[QueryGroup] = set()  # and some that have finished loading since the last write
         self._group_creation_counter = count(1)
         self._query_groups_by_key: dict[Hashable, QueryGroup] = {}
         self._groups_by_subscription_id: dict[str, tuple[QueryGroup, QueryTemplateInstance]] = {}
         self._subscription_ids_by_subscriber: dict[SubscriberId, set[str]] = {}
         # A query can have several background groups. New subscribers join the latest.
         self._background_groups_by_query: dict[Query, BackgroundQueryGroup] = {}
+        self._background_group_count = 0
         self._gc_tuner = GcFreezePolicy()
         self._subscription_counts_by_labels: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.metric_labels`
         self._query_group_counts_by_labels: Counter[tuple[str, str]] = Counter()
@@ -131,7 +133,11 @@ class SubscriptionRegistry:
             return []
         if delta is None or self._analyze_query is None:
             return list(self._query_groups_by_key.values())
-        return sorted(self._query_index.find_affected_queries(delta, dataset), key=_BY_CREATION_ORDER)
+        groups = self._query_index.find_affected_queries(delta, dataset)
+        if self._collecting_groups:
+            self._collecting_groups = {group for group in self._collecting_groups if group.spu.is_collecting_writes}
+            groups.update(dict.fromkeys(self._collecting_groups))
+        return sorted(groups, key=_BY_CREATION_ORDER)
 
     def begin_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Bring the shared caches up to date with a delta that the store has written, and show it to the groups."""
@@ -214,6 +220,11 @@ class SubscriptionRegistry:
     def find_background_query_group(self, query: Query) -> BackgroundQueryGroup | None:
         """Return the group that already evaluates `query` in the background, for new subscribers to join, or None."""
         return self._background_groups_by_query.get(query)
+
+    @property
+    def has_background_groups(self) -> bool:
+        """Whether any subscription is evaluated in the background."""
+        return self._background_group_count > 0
 
     def find_background_reason(self, query: Query) -> str | None:
         """Return why the subscriptions to a query are evaluated in the background, or None if none is.
@@ -348,9 +359,12 @@ class SubscriptionRegistry:
         if is_new_group:
             self._query_groups_by_key[group.sharing_key] = group
             self._query_group_counts_by_labels[group.metric_labels] += 1
+            self._background_group_count += isinstance(group, BackgroundQueryGroup)
         group.add_subscription(subscription, instance)
         if group.spu.watched_patterns is not None:
             self._index_patterns(group, group.spu.watched_patterns)
+            if group.spu.is_collecting_writes:
+                self._collecting_groups.add(group)
         elif is_new_group and group.query_analysis is not None:
             use_anchors = self._has_exact_deltas and group.query_clock is None  # a clock must see all timestamps
             self._query_index.add(group, group.query_analysis, use_anchors=use_anchors)
@@ -360,13 +374,17 @@ class SubscriptionRegistry:
         self._subscription_counts_by_labels[group.metric_labels] += 1
         self._groups_by_subscription_id[subscription.spuid] = group, instance
 
-    def _index_patterns(self, group: QueryGroup, patterns: frozenset[WildcardQuadPattern]) -> None:
+    def _index_patterns(self, group: QueryGroup, patterns: tuple[AnchoredPattern, ...]) -> None:
         """Let the quads that match `patterns` find the group, and no others."""
-        if patterns is not group.indexed_patterns:
-            self._query_index.remove_patterns(group, group.indexed_patterns)
-            group.indexed_patterns = patterns
-            if patterns:
-                self._query_index.add_patterns(group, patterns)
+        if patterns is group.indexed_patterns:
+            return
+        self._query_index.remove_patterns(group, group.indexed_patterns)
+        group.indexed_patterns = patterns
+        if (clock := group.query_clock) is not None:
+            patterns = tuple(
+                AnchoredPattern(each.mask) if clock.reads_predicate(each.mask.predicate) else each for each in patterns
+            )
+        self._query_index.add_patterns(group, patterns)
 
     # --- ending subscriptions -----------------------------------------------------------------------------------
 
@@ -414,12 +432,14 @@ class SubscriptionRegistry:
             return
         del self._query_groups_by_key[group.sharing_key]
         self._query_group_counts_by_labels[group.metric_labels] -= 1
+        self._background_group_count -= isinstance(group, BackgroundQueryGroup)
         self.query_deadline_schedule.unschedule(group)
         self.clock_hold.remove_group(group)
         if self._background_groups_by_query.get(query) is group:
             del self._background_groups_by_query[query]
         if group.spu.watched_patterns is not None:
-            self._index_patterns(group, frozenset())
+            self._index_patterns(group, ())
+            self._collecting_groups.discard(group)
         elif group.query_analysis is not None:
             self._query_index.remove(group, group.query_analysis)
 

@@ -43,7 +43,7 @@ returns the rows that the subscribers have, if the plan has operators.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -57,10 +57,11 @@ from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
-from triplewire.spu.pattern_index import WildcardQuadPattern, list_graph_masks
+from triplewire.spu.pattern_index import AnchoredPattern
 from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
 from triplewire.spu.watch_list import WatchList
 
+from .anchors import list_anchored_patterns
 from .description import choose_label, describe_plan
 from .loading import StateLoader
 from .network import Network
@@ -72,7 +73,7 @@ from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
 from .plan_windows import LoadedWindows, PlanWindows
 from .program import Outcome, Program, has_operator_as_output, is_selective
-from .rules import GraphMode, PathSource, Plan, QuadSource, RankingStage, Source, list_links
+from .rules import PathSource, Plan, RankingStage, Source
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
@@ -196,7 +197,7 @@ class DataflowSpu(Spu):
         )
         self._compiled_instance_count = count
         self._network.compile_queue.add(self, self._program.compile_ahead())
-        self.watched_patterns = frozenset(self._list_watched_patterns())
+        self.watched_patterns = self._list_watched_patterns()
         return self._program
 
     def _stop_if_unused(self) -> None:
@@ -206,20 +207,16 @@ class DataflowSpu(Spu):
             self._network.release_tables(self._tables)
             self._program, self._tables = None, {}
 
-    def _list_watched_patterns(self) -> Iterator[WildcardQuadPattern]:
-        """Yield patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
+    def _list_watched_patterns(self) -> tuple[AnchoredPattern, ...]:
+        """List patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
         values = self._parameters.common_values.items()
         common = {self.plan.parameters[position]: term for position, term in values if not isinstance(term, WatchList)}
-        for lookup in self.plan.list_lookups():
-            source, terms = lookup.source, list(map(common.get, lookup.slots))
-            if isinstance(source, QuadSource):
-                graph = terms[-1] if source.mode is GraphMode.EACH else None
-                for mask in list_graph_masks(source.graphs, graph):
-                    yield WildcardQuadPattern(terms[0], source.predicate, terms[1], mask)
-            elif isinstance(source, PathSource):
-                for link in list_links(source.path):
-                    for mask in list_graph_masks(link.source.graphs):
-                        yield WildcardQuadPattern(None, link.source.predicate, None, mask)
+        return tuple(dict.fromkeys(list_anchored_patterns(self.plan, common)))
+
+    @property
+    def is_collecting_writes(self) -> bool:
+        """Whether an instance is loading, and needs the changed quads that miss their anchors too."""
+        return bool(self._missed_writes)
 
     # --- initial results ----------------------------------------------------------------------------------------
 
@@ -484,7 +481,7 @@ class DataflowSpu(Spu):
 
     def _select_relevant(self, delta: QuadDelta) -> ChangedQuads:
         """Return the changed quads whose predicates the plan reads."""
-        predicates = {pattern.predicate for pattern in self.watched_patterns or ()}
+        predicates = {pattern.mask.predicate for pattern in self.watched_patterns or ()}
         if None in predicates:
             return ChangedQuads(delta.inserted, delta.deleted)
         part = delta.narrow(predicates.__contains__)

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from triplewire.broker.errors import BrokerError, CannotRunOnCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term
 from triplewire.spu.instances import QueryTemplateInstance
-from triplewire.spu.pattern_index import WildcardQuadPattern
+from triplewire.spu.pattern_index import AnchoredPattern
 
 
 class EvaluationStrategy(Enum):
@@ -75,7 +75,12 @@ class Spu(ABC):
 
     evaluation_strategy = EvaluationStrategy.FULL
     can_load_results_in_background = False
-    watched_patterns: frozenset[WildcardQuadPattern] | None = None
+    watched_patterns: tuple[AnchoredPattern, ...] | None = None
+
+    @property
+    def is_collecting_writes(self) -> bool:
+        """Whether the caller must pass on each write that matches `watched_patterns`, regardless of their anchors."""
+        return False
 
     # --- writes -------------------------------------------------------------------------------------------------
 

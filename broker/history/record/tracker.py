@@ -49,7 +49,7 @@ class PointTracker:
 
     def select_relevant_quads(self, delta: QuadDelta) -> QuadDelta:
         """Return the part of a delta whose predicates the query reads."""
-        predicates = {pattern.predicate for pattern in self._spu.watched_patterns or ()}
+        predicates = {pattern.mask.predicate for pattern in self._spu.watched_patterns or ()}
         if None in predicates:
             return delta
         part = delta.narrow(predicates.__contains__)
