@@ -28,6 +28,11 @@ class AppendGuard:
         # The latest subjects that running loads have created, with the rights of their senders.
         self._loaded_subjects: OrderedDict[SubjectInGraph, Rights] = OrderedDict()
 
+    @property
+    def remembers_loads(self) -> bool:
+        """Whether `check_write` must see every write, and not only those of clients that may only append."""
+        return bool(self._loaded_subjects)
+
     def check_write(self, delta: QuadDelta, request: Update | GraphStoreWrite) -> None:
         """Raise `Forbidden` if a write would make stored quads expire that its sender may not delete."""
         rights = request.rights

@@ -49,10 +49,10 @@ from triplewire.broker.telemetry.tracing import Trace
 
 from .alarms.rule import AlarmRule
 from .alarms.rule_set import AlarmRuleSet
-from .append_guard import AppendGuard
 from .expiry_rule import ExpiryRule
 from .late_watch import LateWatch
 from .loops import NO_CHAIN, TriggerChain
+from .policy_set import PolicySet
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
 from .rule_watch import RuleWatch
@@ -83,13 +83,11 @@ class Automation:
         self._rule_watch: RuleWatch | None = None
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
-        self._policies: list[RetentionPolicy] = []
-        self._guards: dict[RetentionPolicy, AppendGuard] = {}
+        self._policies = PolicySet(store, core.clock_hold)
         self._trigger_totals = SectionTotals(
             counters=("runs", "solutions", "failures"), gauges=("waiting", "remaining", "stopped")
         )
-        self._retention_totals = SectionTotals(counters=("expired", "quads", "failures"), gauges=("watched", "invalid"))
-        core.add_write_check(self._check_write)
+        core.add_write_check(self._policies.check_write)
         # By policy, the runs that have written expired times which it has yet to delete.
         self._chains_of_expired_times: dict[str, TriggerChain] = {}
         # The derived graphs that come from another writer, which may have had other settings. None: not listed yet.
@@ -115,7 +113,7 @@ class Automation:
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
         """Apply a fast update on the calling thread, unless an update of the broker may have to follow it."""
-        if self._runner.triggers or self._constraints or any(policy.is_outpaced for policy in self._policies):
+        if self._runner.triggers or self._constraints or self._policies.list_outpaced():
             return None
         outcome = self._core.try_update_inline(update)
         self._schedule_next_work()
@@ -157,12 +155,8 @@ class Automation:
     def are_triggers_current(self) -> bool:
         """Check whether no trigger waits for its solutions or its turn. Those that wait for a retry do not count."""
         triggers = self._runner.triggers
-        has_backlog = any(trigger.newest_cause is not None for trigger in triggers.values())
+        has_backlog = any(trigger.newest_cause is not None for trigger in self._runner.busy_triggers)
         return not has_backlog and self._core.list_outdated_subscribers().isdisjoint(triggers)
-
-    def _check_write(self, delta: QuadDelta, request: Update | GraphStoreWrite) -> None:
-        for guard in self._guards.values():
-            guard.check_write(delta, request)
 
     def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
@@ -171,7 +165,8 @@ class Automation:
             self._postpone_silence(request.elements)
         self._run_constraints(may_subscribe=isinstance(request, ClockTick))
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
-        if outpaced_policies := [policy for policy in self._policies if policy.is_outpaced]:
+        if outpaced_policies := self._policies.list_outpaced():
+            self._policies.mark_changed(outpaced_policies)
             for policy in outpaced_policies:
                 while policy.is_outpaced:
                     self._expire_batch(policy)
@@ -240,7 +235,7 @@ class Automation:
         messages = self._runner.receive_request_outcome(outcome)
         self._replace_constraints()
         self._replace_triggers(config, trigger_updates, unchanged_sections)
-        self._replace_policies(expiry_rules, unchanged_sections)
+        self._policies.replace_rules(expiry_rules, unchanged_sections)
         self._alarms.replace_rules(alarm_rules, held_alarm_names, unchanged_sections, self._policies)
         # The alarms come last, so that they see what the triggers have written in response to an update.
         self._runner.replace_triggers([*self._triggers.values(), *self._alarms.list_triggers()])
@@ -285,24 +280,6 @@ class Automation:
             watch = RuleWatch(rules, steps, self._triggers.values(), self._core, self._store)
         self._rule_watch = self._store.input_order.rules = watch
 
-    def _replace_policies(self, rules: Mapping[str, ExpiryRule], unchanged_sections: Container[str]) -> None:
-        guards = {}
-        for policy, guard in self._guards.items():
-            if policy.section in rules and policy.section in unchanged_sections:
-                guards[policy] = guard
-            else:
-                policy.detach()
-                self._retention_totals.remove(policy.section.removeprefix("retention."))
-        policies = {policy.section: policy for policy in guards}
-        for section, rule in rules.items():
-            if section not in policies:
-                policy = policies[section] = RetentionPolicy(rule, self._store, self._core.clock_hold)
-                guards[policy] = AppendGuard(policy)
-                if section.startswith("retention."):  # an alarm rule reports on its own policy
-                    self._retention_totals.add(section.removeprefix("retention."), policy.health)
-        self._guards = guards
-        self._policies = [policies[section] for section in rules]
-
     # --- scheduled work -----------------------------------------------------------------------------------------
 
     def _switch_term(self) -> None:
@@ -313,16 +290,14 @@ class Automation:
             self._constraints.reset()
         for policy in self._policies:
             policy.reset()
+        self._policies.mark_changed(self._policies)
         self._recompute_retry.reset()
 
     def _schedule_next_work(self) -> None:
         if self._rule_watch is not None:
-            self._rule_watch.refresh()
-        times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
-        times.append(self._alarms.next_work_at_ns)
-        for policy in self._policies:
-            due_at_ns = find_earliest((policy.next_work_at_ns, policy.next_scan_work_at_ns))
-            times.append(None if due_at_ns is None else self._deletion_clock.convert_deadline_ns(due_at_ns))
+            self._rule_watch.refresh(self._runner.busy_triggers)
+        times = [trigger.next_work_at_ns for trigger in self._runner.busy_triggers]
+        times += (self._alarms.next_work_at_ns, self._policies.find_next_work_ns())
         if self._term is not None and self._list_stale_kinds():
             times.append(self._recompute_retry.retry_at_ns)
         elif self._constraints is not None:
@@ -339,6 +314,7 @@ class Automation:
             policy.advance_scan(now_ns)
             if is_due(policy.next_work_at_ns, now_ns):
                 self._expire_batch(policy)
+        self._policies.mark_changed(self._policies)
 
     def _retry_due_work(self, now_ns: int) -> None:
         self._alarms.adapt_stored_alarms(now_ns)
@@ -368,6 +344,7 @@ class Automation:
         for policy in self._policies:
             policy.pause_for_load()
             expired_times.update(filter(policy.is_expired_time, result.delta.inserted))
+        self._policies.mark_changed(self._policies)
         count = sum(rights.may_read(graph_name_for_rights(quad.graph_name)) for quad in expired_times)
         return replace(result, expired_time_count=count)
 
@@ -387,10 +364,9 @@ class Automation:
     def _record_trigger_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
         if self._constraints is not None:
             self._chain_of_results |= chain
-        for policy in self._policies:
-            if any(map(policy.is_expired_time, delta.inserted)):
-                earlier = self._chains_of_expired_times.get(policy.section, NO_CHAIN)
-                self._chains_of_expired_times[policy.section] = earlier | chain.add_expiry(policy.section)
+        for policy in self._policies.list_with_expired_times(delta.inserted):
+            earlier = self._chains_of_expired_times.get(policy.section, NO_CHAIN)
+            self._chains_of_expired_times[policy.section] = earlier | chain.add_expiry(policy.section)
 
     # --- status, for any thread ---------------------------------------------------------------------------------
 
@@ -408,7 +384,7 @@ class Automation:
             for name, state in alarms["of"].items():
                 troubles = state["trouble"], watch.describe_slowness(name), (late_problems or {}).get(name)
                 state["trouble"] = "; ".join(filter(None, troubles))
-        if (policies := self._retention_totals.report())["of"]:
+        if (policies := self._policies.totals.report())["of"]:
             report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
         if self._announced_term is None:
             return Status(report)

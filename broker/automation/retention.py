@@ -69,7 +69,6 @@ class RetentionPolicy:
         self._lagging_since_ns: int | None = None
         self._caught_up_at_ns = 0
         self._expired_count = self._deleted_quad_count = 0
-        store.dataset.add_change_listener(self._record_write)
 
     @property
     def next_work_at_ns(self) -> int | None:
@@ -89,9 +88,14 @@ class RetentionPolicy:
         return self._window.find_next_work_ns(self._clock())
 
     @property
+    def has_large_debt(self) -> bool:
+        """Whether so many times were inserted during a backlog that the policy can be outpaced."""
+        return self._debt >= _MAX_DEBT
+
+    @property
     def is_outpaced(self) -> bool:
         """Whether writers must wait for `expire_batch`, because they insert times faster than it deletes them."""
-        return self._debt >= _MAX_DEBT and is_due(self.next_work_at_ns, self._clock())
+        return self.has_large_debt and is_due(self.next_work_at_ns, self._clock())
 
     @property
     def is_load_running(self) -> bool:
@@ -102,11 +106,6 @@ class RetentionPolicy:
         """Forget all times until the next `advance_scan`, which reads them again."""
         self._window.reset()
         self._lagging_since_ns = None
-
-    def detach(self) -> None:
-        """End the scan, and stop following the dataset, because the policy is no longer in force."""
-        self.reset()
-        self._store.dataset.remove_change_listener(self._record_write)
 
     def advance_scan(self, now_ns: int) -> None:
         """Start a scan for the times that expire soon if one is due, and take the result of one that has ended."""
@@ -197,7 +196,8 @@ class RetentionPolicy:
         if now_ns < self._caught_up_at_ns or not is_due(self._window.unhandled_since_s, now_ns // NS_PER_SECOND):
             self._caught_up_at_ns = now_ns
 
-    def _record_write(self, delta: QuadDelta) -> None:
+    def record_write(self, delta: QuadDelta) -> None:
+        """Follow a delta that has been written. Those without the time property can be left out."""
         self._note_if_caught_up(self._clock())
         self._debt += _DEBT_PER_INSERTED_TIME * self._window.record_write(delta)
         self._update_backlog_state(self._clock())

@@ -77,10 +77,10 @@ class RuleWatch:
         self._rules = rules
         self._reaches = {name: RuleReach(rule.row_check, triggers, store.derivers) for name, rule in rules.items()}
         self._triggers_by_rule = {name: reach.triggers.copy() for name, reach in self._reaches.items()}
-        for name, rule in rules.items():
-            self._triggers_by_rule[name] += [
-                step for step in steps if step.section == rule.path and step.step in rule.steps
-            ]
+        for step in steps:
+            name = step.section.removeprefix("alarms.")
+            if step.step in rules[name].steps:
+                self._triggers_by_rule[name].append(step)
         self._triggers = {each.subscriber_id: each for each in chain.from_iterable(self._triggers_by_rule.values())}
         self._behind_until = 0.0
         self._steps_for_silence: WeakKeyDictionary[Claim, list[Trigger]] = WeakKeyDictionary()
@@ -123,8 +123,8 @@ class RuleWatch:
         """Implement `AlarmRules`."""
         return time.monotonic() < self._behind_until
 
-    def refresh(self) -> None:
-        """Decide whether the rules are behind. The core thread calls this after each request."""
+    def refresh(self, busy_triggers: Iterable[Trigger]) -> None:
+        """Decide from the triggers that have work whether the rules are behind. Call this after each request."""
         now = time.monotonic()
         elapsed_s = now - self._refreshed_at
         self._refreshed_at = now
@@ -132,8 +132,8 @@ class RuleWatch:
             self._budget_s = max(self._budget_s - elapsed_s, 0.0)
         else:
             self._budget_s = min(self._budget_s + _BUDGET_REFILL_RATE * elapsed_s, MAX_BACKGROUND_WAIT_S)
-        self._is_evaluating = not self._core.list_outdated_subscribers().isdisjoint(self._triggers)
-        if any(trigger.is_catching_up for trigger in self._triggers.values()):
+        self._is_evaluating = not self._triggers.keys().isdisjoint(self._core.list_outdated_subscribers())
+        if any(trigger.is_catching_up and trigger.subscriber_id in self._triggers for trigger in busy_triggers):
             self._behind_until = math.inf
         elif self._is_evaluating:
             self._behind_until = now + self._budget_s

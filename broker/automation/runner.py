@@ -60,6 +60,10 @@ class TriggerRunner:
 
     `on_run` is called with the delta and the chain of each batch that a trigger has written. Each outcome first passes
     `filter_outcome`, which takes out the messages for the broker's other subscriptions.
+
+    Attributes:
+        triggers: All triggers, by their subscriber IDs.
+        busy_triggers: At least those that have work, now or later. A request visits no others.
     """
 
     def __init__(
@@ -70,6 +74,8 @@ class TriggerRunner:
         filter_outcome: Callable[[CoreRequestOutcome], CoreRequestOutcome],
     ) -> None:
         self.triggers: dict[SubscriberId, Trigger] = {}
+        self.busy_triggers: set[Trigger] = set()
+        self._positions: dict[Trigger, int] = {}  # in the settings
         self._core = core
         self._store = store
         self._on_run = on_run
@@ -117,13 +123,20 @@ class TriggerRunner:
         """End the triggers' subscriptions, and forget their solutions."""
         for trigger in self.triggers.values():
             self._unsubscribe(trigger)
+        self.busy_triggers = set(self._positions)
 
     def replace_triggers(self, triggers: Collection[Trigger]) -> None:
         """Continue with other triggers. Those that are running already keep their subscriptions and solutions."""
+        positions = {trigger: position for position, trigger in enumerate(triggers)}
         for trigger in self.triggers.values():
-            if trigger not in triggers:
+            if trigger not in positions:
                 self._unsubscribe(trigger)
         self.triggers = {trigger.subscriber_id: trigger for trigger in triggers}
+        self.busy_triggers = set(triggers)
+        self._positions = positions
+
+    def _list_busy_triggers(self) -> list[Trigger]:
+        return sorted(self.busy_triggers, key=self._positions.__getitem__)
 
     def _unsubscribe(self, trigger: Trigger) -> None:
         trigger.reset()
@@ -131,11 +144,12 @@ class TriggerRunner:
 
     def retry_due_work(self, now_ns: int) -> None:
         """Make the solutions pending whose retry is due, and start the subscriptions that are missing."""
-        for trigger in self.triggers.values():
+        triggers = self._list_busy_triggers()
+        for trigger in triggers:
             if is_due(trigger.next_work_at_ns, now_ns):
                 trigger.requeue_due_solutions(self._serial_numbers, now_ns)
         # In reverse, because the newest solutions run first, and the first trigger of the settings should.
-        for trigger in reversed(self.triggers.values()):
+        for trigger in reversed(triggers):
             if not trigger.is_subscribed and is_due(trigger.next_work_at_ns, now_ns):
                 trigger.is_subscribed = True
                 request = SubscribeRequest(trigger.update.query, trigger.subscriber_id, is_internal=True)
@@ -157,13 +171,16 @@ class TriggerRunner:
 
     def run_triggers(self, *, includes_backlog: bool) -> None:
         """Run the triggers for the current request's solutions, or for all pending ones, until the time is used up."""
+        if not self.busy_triggers:
+            return
         deadline = 0.0
-        triggers = list(self.triggers.values())
+        finished: set[Trigger] = set()
         elapsed_deadline = time.monotonic() + _MAX_ELAPSED_TO_CPU_RATIO * _MAX_TRIGGER_CPU_S
         while candidates := [
             (cause, trigger)
-            for trigger in triggers
+            for trigger in self._list_busy_triggers()
             if (cause := trigger.newest_cause) is not None
+            and trigger not in finished
             and (includes_backlog or cause.serial_number > self._request_serial_number)
         ]:
             deadline = deadline or time.thread_time() + _MAX_TRIGGER_CPU_S
@@ -175,11 +192,12 @@ class TriggerRunner:
             if error := call_core_catching_errors(trigger.section, run):
                 trigger.record_failure(rows, cause, error, self._core.clock())
             if error or needs_queries:
-                triggers.remove(trigger)
+                finished.add(trigger)
             if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
                 break
-        for trigger in self.triggers.values():
+        for trigger in self.busy_triggers:
             trigger.record_backlog(self._core.clock())
+        self.busy_triggers = {trigger for trigger in self.busy_triggers if not trigger.is_idle}
 
     def _run_batch(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
         """Write the runs for some of the pending `rows`. After an error, that list has the solutions that failed."""
@@ -266,6 +284,8 @@ class TriggerRunner:
 
     def _record_unseen_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
         """Remember what caused a write, for the triggers that will learn of it from a background evaluation."""
+        if not self._core.has_lagging_subscriptions:
+            return
         for trigger in filter(self._is_lagging, self.triggers.values()):
             if self._core.can_affect_subscription(delta, trigger.spuid):
                 trigger.chain_of_unseen_write = chain
@@ -294,6 +314,7 @@ class TriggerRunner:
     def _deliver(self, trigger: Trigger, message: CoreOutputMessage | BrokerError, cause: Cause) -> None:
         if not trigger.is_subscribed:
             return
+        self.busy_triggers.add(trigger)
         if isinstance(message, Notification):
             trigger.receive(message, cause)
         elif isinstance(message, Failure | BrokerError):

@@ -171,6 +171,11 @@ class Trigger:
         queues = ((self._failed, self._run_retry.retry_at_ns), (self._unconfirmed, self._recheck_at_ns))
         return min((due_at_ns for rows, due_at_ns in queues if rows))
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether the trigger has nothing to do until it receives a message."""
+        return self.is_subscribed and not (self._pending or self._failed or self._unconfirmed)
+
     def list_newest_rows(self, cause: Cause) -> list[Row]:
         """Return some of the newest pending solutions, which have this cause. They are the candidates for a batch."""
         newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._pending))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from dataclasses import replace
 from datetime import timedelta
+from weakref import WeakValueDictionary
 
 from pyoxigraph import DefaultGraph, NamedNode
 
@@ -115,6 +116,20 @@ class AlarmRule:
         if self._wants_late and self.late is None:
             warnings.append(f"{self.path}.late: has no effect, because the rule does not compare one value of its key")
         return warnings
+
+
+_RULES_IN_USE: WeakValueDictionary[str, AlarmRule] = WeakValueDictionary()
+
+
+def load_alarm_rule(name: str, config: Config) -> AlarmRule:
+    """Return a rule like `AlarmRule`, but reuse one with equal settings, so that a reload parses only new rules."""
+    section = config.alarms[name]
+    # These are all the settings that a rule reads.
+    key = repr((name, section, config.sparql, config.limits, config.history if section.late else None))
+    rule = _RULES_IN_USE.get(key)
+    if rule is None:
+        rule = _RULES_IN_USE[key] = AlarmRule(name, config)
+    return rule
 
 
 class _AlarmExpiryRule(ExpiryRule):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.model import ClockTick
+from triplewire.broker.model import ClockTick, Query
 from triplewire.broker.model.alarm_terms import list_stored_rules
 from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
@@ -22,6 +22,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
+from .trigger_warmup import warm_up
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -102,10 +103,10 @@ class AutomationPart(Part[AutomationSections]):
                     digests.add(f"triggers.{name}", trigger, contents, sparql=[update.text])
         for name, alarm in config.alarms.items():
             if alarm.is_enabled:
-                from triplewire.broker.automation.alarms.rule import AlarmRule
+                from triplewire.broker.automation.alarms.rule import load_alarm_rule
 
                 with problems.collect():
-                    rule = sections.alarm_rules[name] = AlarmRule(name, config)
+                    rule = sections.alarm_rules[name] = load_alarm_rule(name, config)
                     sections.expiry_rules[rule.path] = rule.expiry_rule
                     problems.warnings += rule.list_warnings()
                     digests.add(rule.path, alarm, sparql=[alarm.query, alarm.when, alarm.until, alarm.graph])
@@ -145,7 +146,9 @@ class AutomationPart(Part[AutomationSections]):
             has_removed_alarms=bool(removed_rules),
             held_alarm_names=tuple(removals) if transition.must_hold else (),
         )
+        new_queries = self._list_new_queries(sections, transition)
         change = _AutomationChange(
+            partial(warm_up, new_queries, self.context.engine, transition.check_canceled),
             partial(self._commit, planned, transition),
             partial(self._adopt, planned.alarm_rules, transition.changes.unchanged),
             partial(self._finish, ages, transition.reason),
@@ -153,6 +156,17 @@ class AutomationPart(Part[AutomationSections]):
         change.confirmations += removals.values()
         change.confirmations += [_describe_deletion(section, transition.config) for section in unconfirmed]
         return change
+
+    def _list_new_queries(self, sections: AutomationSections, transition: Transition) -> list[Query]:
+        """List the queries to which the commit of a reload will subscribe. At a start, no update waits for those."""
+        if transition.reason is not Reason.RELOAD or not self.context.replication.writer_role.is_writer:
+            return []
+        unchanged = transition.changes.unchanged
+        updates = [update for name, update in sections.trigger_updates.items() if f"triggers.{name}" not in unchanged]
+        for rule in sections.alarm_rules.values():
+            if rule.path not in unchanged:
+                updates += (*rule.steps.values(), rule.row_check)
+        return [update.query for update in updates]
 
     async def _describe_removals(self, removed_rules: list[tuple[str, SourceGraph]], config: Config) -> dict[str, str]:
         if not removed_rules or not self.context.replication.writer_role.is_writer:
@@ -297,22 +311,25 @@ def _describe_deletion(section: str, config: Config) -> str:
 
 
 class _AutomationChange(Change):
-    """A change that needs no preparation. `finish` runs after the commit, and returns warnings."""
+    """A change that commits within the context of `prepare`. `finish` runs after the commit, and returns warnings."""
 
     def __init__(
         self,
+        prepare: Callable[[], contextlib.AbstractAsyncContextManager[None]],
         commit: Callable[[Transaction], None],
         adopt: Callable[[], None],
         finish: Callable[[], Awaitable[list[str]]],
     ) -> None:
         super().__init__()
+        self._prepare = prepare
         self._adopt = adopt
         self._commit = commit
         self._finish = finish
 
     @contextlib.asynccontextmanager
     async def prepared(self) -> AsyncIterator[None]:
-        yield
+        async with self._prepare():
+            yield
         self.warnings += await self._finish()
 
     def commit(self, transaction: Transaction) -> None:
