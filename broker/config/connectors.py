@@ -9,7 +9,7 @@ from triplewire.broker.values.states import format_states_setting, parse_states
 
 from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, POST, ConnectorKind, find_kind
 from .file_names import FileName, SecretFileName
-from .schema import NumberRange, Shorthand
+from .schema import NumberRange, PositiveInt, Shorthand
 
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
@@ -173,6 +173,8 @@ class InputConfig(ConnectorConfig):
     headers: dict[str, str] = field(default_factory=dict)
     secret_header: str = ""
     document_bytes: int = 16 * 1024 * 1024
+    repeated_bytes: PositiveInt = 2 * 1024 * 1024
+    id_chars: PositiveInt = 1000
     follow_pages: bool = True
     before: str = ""
 

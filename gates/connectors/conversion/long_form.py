@@ -21,6 +21,7 @@ from .iri_templates import parse_iri_templates
 from .paths import MessagePathContext
 from .reading_checks import check_readings
 from .repeated_hour import resolve_repeated_hour
+from .repetition import RepetitionBudget
 from .snapshot import load_before_update
 from .timeless_messages import TimelessReadings
 from .times import ReadingYearCheck
@@ -69,12 +70,15 @@ class LongForm:
         warnings = [timeless.warning for timeless in self._timeless_by_name.values()]
         return "; ".join(filter(None, [*warnings, self._value_reader.warning]))
 
-    def convert(self, contexts: Sequence[MessagePathContext], json_error: str, *, may_skip: bool) -> list[Element]:
-        """Return an element for each context."""
+    def convert(
+        self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
+    ) -> list[Element]:
+        """Return an element for each context. Raise `RequestTooLarge` if their values exceed the `budget`."""
         elements = list(map(Element, contexts))
         for element in elements:
             try:
                 element.values = self._value_reader.read(element.context)
+                budget.spend(element.values.values())
             except ValueError as error:
                 element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")
         if self._config.zone:

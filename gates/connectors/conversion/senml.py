@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
+from .repetition import check_id_length
 from .times import format_unix_time_as_xsd_datetime
 
 _SUPPORTED_VERSION = 10
@@ -36,20 +37,23 @@ _FIELD_TYPES = {**_BASE_FIELD_TYPES, **_REGULAR_FIELD_TYPES}
 _NON_NUMERIC_VALUE_FIELDS = frozenset({"vs", "vb", "vd"})
 
 
-def resolve_senml_records(pack: Iterable[Any], received_at: datetime | None) -> list[tuple[int, dict[str, Any]]]:
+def resolve_senml_records(
+    pack: Iterable[Any], received_at: datetime | None, max_name_chars: int
+) -> list[tuple[int, dict[str, Any]]]:
     """Return the resolved records of a SenML pack in chronological order (RFC 8428, 4.6), each with its index.
 
     The time `t` becomes an xsd:dateTime, and the base name `bn` stays available. A record that has only base fields is
     no measurement, and is left out.
 
     Raises:
-        ValueError: If the pack is not valid SenML.
+        ValueError: If the pack is not valid SenML, or a base name is longer than `max_name_chars`.
     """
     now = Decimal(f"{(received_at or datetime.now(UTC)).timestamp():.6f}")
     base: dict[str, Any] = {"bver": _SUPPORTED_VERSION}
     records = []
     for index, record in enumerate(pack):
         _validate_record(record)
+        check_id_length(record.get("bn"), max_name_chars)  # each later record gets a copy
         if index and record.get("bver", base["bver"]) != base["bver"]:  # 4.4
             raise ValueError("the records of a SenML pack must have the same version")
         base |= {name: record[name] for name in _BASE_FIELD_TYPES if name in record}

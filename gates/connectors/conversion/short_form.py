@@ -31,6 +31,7 @@ from .elements import Element
 from .paths import MessagePathContext
 from .quantities import Finding, ListedQuantities, NamedQuantities
 from .repeated_hour import Report, resolve_repeated_hour_of_reports
+from .repetition import RepetitionBudget
 from .short_form_paths import MissingPartError, SensorTemplate, SettingPath, list_paths
 from .timeless_messages import TimelessReadings
 from .times import MessageTimestampParser, ReadingYearCheck
@@ -100,9 +101,20 @@ class ShortForm:
             warnings.append(f"{self._section}.values: no message so far has had {', '.join(entries)}")
         return "; ".join(filter(None, warnings))
 
-    def convert(self, contexts: Sequence[MessagePathContext], json_error: str, *, may_skip: bool) -> list[Element]:
-        """Return an element for each value. If there is none at all, return one element with that reason."""
-        reports = [self._read_report(context) for context in contexts]
+    def convert(
+        self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
+    ) -> list[Element]:
+        """Return an element for each value. If there is none at all, return one element with that reason.
+
+        Raises:
+            RequestTooLarge: The values exceed the `budget`.
+        """
+        reports = []
+        for context in contexts:
+            report = self._read_report(context)
+            for finding in report.findings:
+                budget.spend((report.sensor, report.time, finding.name, finding.value))
+            reports.append(report)
         self._has_seen_message = True
         if may_skip and self._config.filters:
             for report in reports:

@@ -16,6 +16,7 @@ from triplewire.broker.values.ids import PADDING, format_id
 from triplewire.broker.values.iri_encoding import encode_iri_part
 
 from .paths import MessagePathContext, compile_variable_value_path
+from .repetition import check_id_length
 
 _PLACEHOLDER_PATTERN = re.compile(r"\{([^{}]+)\}")
 _MAX_LISTED_PATH_CHARS = 200
@@ -35,13 +36,16 @@ class SettingPath:
             raise InvalidSetting(setting, f"{text!r}: {error}") from error
         self.text = text
         self._trims_ids = config.trim_ids
+        self._max_id_chars = config.id_chars
         self.extract_value = path.extract_value
         self.needs_parsed_json_body = path.needs_parsed_json_body
 
     def read_id(self, context: MessagePathContext, noun: str) -> str:
         """Return the ID or name at the path. Raise `ValueError` if it is missing or invalid."""
         try:
-            text = format_id(self.extract_value(context), trim=self._trims_ids)
+            value = self.extract_value(context)
+            check_id_length(value, self._max_id_chars)
+            text = format_id(value, trim=self._trims_ids)
         except ValueError as error:
             raise ValueError(f"{self.text}: {error}") from error
         if text is None:

@@ -23,6 +23,7 @@ from .elements import ConvertedMessage, Element
 from .excerpts import build_excerpt
 from .long_form import LongForm
 from .paths import MessagePathContext, compile_json_elements_path
+from .repetition import RepetitionBudget
 from .short_form import ShortForm
 
 _MIN_EXCERPT_BODY_BYTES = 4096
@@ -74,7 +75,7 @@ class MessageToUpdateConverter:
 
         Raises:
             MalformedRequest: If the message has no list of elements.
-            RequestTooLarge: If the message exceeds `document_bytes` or `elements`.
+            RequestTooLarge: If the message exceeds `document_bytes`, `elements` or `repeated_bytes`.
         """
         config = self._config
         if any(pattern.match(message.topic) for pattern in self._ignored_topics):
@@ -96,7 +97,9 @@ class MessageToUpdateConverter:
                 raise MalformedRequest(f"{error}{json_error}") from error
             may_skip = True
         # A snapshot would delete the thing whose element it skips.
-        elements = self._form.convert(contexts, json_error, may_skip=may_skip and not config.before)
+        elements = self._form.convert(
+            contexts, json_error, RepetitionBudget(message, config), may_skip=may_skip and not config.before
+        )
         if element_ids is not None:
             elements = [element for element in elements if element.compute_id() in element_ids]
             return ConvertedMessage(message, elements, contexts=contexts)
@@ -136,7 +139,8 @@ class MessageToUpdateConverter:
         """Return whether an empty message fills the update, as it does if the update needs only the record's key."""
         if self._find_json_elements is not None:
             return False
-        elements = self._form.convert([MessagePathContext(message, None, None)], "", may_skip=False)
+        budget = RepetitionBudget(message, self._config)
+        elements = self._form.convert([MessagePathContext(message, None, None)], "", budget, may_skip=False)
         return any(element.outcome is None for element in elements)
 
     def _list_elements(self, message: InputMessage, pages: Sequence[Any]) -> list[MessagePathContext]:
@@ -148,7 +152,8 @@ class MessageToUpdateConverter:
             if len(contexts) + len(elements) > limit:
                 raise RequestTooLarge(f"the message has more elements than the {limit} that `elements` allows")
             if self._config.format == "senml":
-                elements = senml.resolve_senml_records((record for _, record in elements), message.timestamp)
+                records = (record for _, record in elements)
+                elements = senml.resolve_senml_records(records, message.timestamp, self._config.id_chars)
             contexts += [MessagePathContext(message, page, element, name) for name, element in elements]
         return contexts
 

@@ -16,6 +16,7 @@ from triplewire.jsap.terms import ForcedBinding, expand_iri
 
 from .iri_templates import parse_iri_templates
 from .paths import MessagePathContext, MessageValuePath, compile_variable_value_path
+from .repetition import check_id_length
 from .times import MessageTimestampParser
 
 _XSD_DECIMAL = XSD + "decimal"
@@ -48,6 +49,7 @@ class ValueReader:
             name: expand_iri(variable.datatype, namespaces) for name, variable in variables.items() if variable.datatype
         }
         self._iri_templates = parse_iri_templates(config.types, namespaces)
+        self._max_id_chars = config.id_chars
         self.needs_parsed_json_body = any(compiled.needs_parsed_json_body for compiled in self._paths.values())
         self.time_names = {
             name
@@ -78,6 +80,7 @@ class ValueReader:
             try:
                 value = path.extract_value(context)
                 if name in self._iri_templates:
+                    check_id_length(value, self._max_id_chars)
                     values[name] = self._iri_templates[name].fill(value)
                 else:
                     values[name] = self._coerce(value, self._datatypes.get(name), context.message)

@@ -15,7 +15,7 @@ DEVICE = "urn:dev:ow:10e2073a01080063"
 
 
 def resolve(pack, *fields):
-    records = resolve_senml_records(json.loads(json.dumps(pack), parse_float=Decimal), ARRIVAL)
+    records = resolve_senml_records(json.loads(json.dumps(pack), parse_float=Decimal), ARRIVAL, 1000)
     values = [[record.get(name) for name in fields] for _, record in records]
     return [tuple(float(value) if isinstance(value, Decimal) else value for value in row) for row in values]
 
