@@ -9,20 +9,13 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
+from triplewire.broker.values.control_characters import escape_control_characters as escape_control_characters  # noqa: PLC0414
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.jsap.prologue import prefixes_declared_at_start, used_prefixes
 
 _UNQUOTED_LITERAL_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
 _PREFIXED_LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
-# A terminal interprets control characters, so data must not contain them when printed. Oxigraph does not escape
-# those of Latin-1.
-_CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f]")
-
-
-def escape_control_characters(text: str) -> str:
-    """Replace the control characters in a text with SPARQL's code point escapes."""
-    return _CONTROL_CHARACTER_PATTERN.sub(lambda match: f"\\u{ord(match.group()):04X}", text)
 
 
 def needs_broker_prefixes(query: str) -> bool:

@@ -1,4 +1,8 @@
-"""Logging setup: lines of text for people, or one JSON object on each line for log collectors."""
+"""Logging setup: lines of text for people, or one JSON object on each line for log collectors.
+
+Messages and exceptions quote texts from devices and clients. In both formats, such a text can neither begin a line nor
+control a terminal.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +18,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 
+from triplewire.broker.values.control_characters import escape_control_characters
 from triplewire.broker.values.redaction import redact_url_credentials
 
 from .log_output import QueuedWriter, RepetitionFilter, open_nonblocking
@@ -23,6 +28,7 @@ from .tracing import CURRENT_TRACE
 FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
+_TRACEBACK_MARGIN = "  | "
 _write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure_logging`
 _buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 _steps_to_finish: list[Callable[[], object]] = []
@@ -38,7 +44,7 @@ def configure_logging(level: str, log_format: str) -> None:
     stream = open_nonblocking(sys.stderr)
     _write_log_text = None if log_format == "json" else stream.write
     handler = logging.StreamHandler(stream)
-    handler.setFormatter(JsonLinesFormatter() if log_format == "json" else _TextFormatter(_TEXT_FORMAT))
+    handler.setFormatter(JsonLinesFormatter() if log_format == "json" else TextFormatter(_TEXT_FORMAT))
     repetition_filter = RepetitionFilter()
     handler.addFilter(flush_buffered_log_lines)
     handler.addFilter(repetition_filter)
@@ -78,7 +84,7 @@ def flush_buffered_log_lines(_: logging.LogRecord | None = None) -> bool:
             timestamp, name, message, arguments = _buffered_lines.popleft()
             lines.append(
                 f"{_format_timestamp_to_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} "
-                f"{message % arguments}\n"
+                f"{escape_control_characters(message % arguments)}\n"
             )
     if lines and _write_log_text is not None:
         with contextlib.suppress(OSError, ValueError):  # standard error is closed
@@ -91,9 +97,20 @@ def _format_timestamp_to_second(timestamp: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(timestamp))
 
 
-class _TextFormatter(logging.Formatter):
+class TextFormatter(logging.Formatter):
+    """A log formatter that keeps each message on one line, and sets a traceback off with a margin."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - the base class's name
+        """Format the line of a record, without its traceback."""
+        return escape_control_characters(redact_url_credentials(super().formatMessage(record)))
+
     def format(self, record: logging.LogRecord) -> str:
-        return redact_url_credentials(super().format(record))
+        """Format a record. Only the first line of the result begins without the margin."""
+        line, has_traceback, traceback = super().format(record).partition("\n")
+        if not has_traceback:
+            return line
+        traceback_lines = map(escape_control_characters, redact_url_credentials(traceback).split("\n"))
+        return f"\n{_TRACEBACK_MARGIN}".join([line, *traceback_lines])
 
 
 class JsonLinesFormatter(logging.Formatter):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import logging
 import re
+import subprocess
+import sys
 from contextvars import copy_context
 
 import httpx
@@ -81,3 +83,30 @@ def test_text_log_lines_have_timestamp_level_and_message_and_stay_in_order_when_
         r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ update ok [\d.]+ms \+2 -0 quads, 0 notifications", update_line
     )
     assert " POST /update " in error_line
+
+
+FORGERY = "a\n2027-01-01 ERROR forged\r\x1b[2J\x9b\x7f\x85\u2028\udc9b"
+LOG_FORGERY = f"""
+import logging, sys
+from triplewire.broker.telemetry.logs import configure_logging, log_buffered
+
+configure_logging("INFO", sys.argv[1])
+log, text = logging.getLogger("test"), {FORGERY!r}
+log_buffered(log, "buffered %s", (text,))
+log.warning("direct %s", text)
+try:
+    raise ValueError(text + " http://user:secret@localhost/")
+except ValueError:
+    log.exception("failed %s", text)
+"""
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_quoted_text_cannot_begin_a_line_or_control_the_terminal(log_format):
+    command = [sys.executable, "-P", "-c", LOG_FORGERY, log_format]
+    lines = subprocess.run(command, capture_output=True, check=True).stderr.decode().splitlines()
+
+    assert all(line.isprintable() and "secret" not in line for line in lines)
+    assert all("forged" in line for line in lines[:3])
+    assert all(line.startswith("  | ") for line in lines[3:])
+    assert ("  | Traceback (most recent call last):" in lines) == (log_format == "text")

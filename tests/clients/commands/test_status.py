@@ -40,6 +40,14 @@ def test_only_a_report_of_health_is_ok(fake, body, exit_code):
     assert cli.run(["status", "--url", fake.http]) == exit_code
 
 
+def test_reason_cannot_begin_a_line_or_control_the_terminal(fake, capsys):
+    problems = {"a\nb": PROBLEMS["core"] | {"reason": "c\nok\r\x1b[2J\x9b\u2028\udc9b"}}
+    fake.replies.append((200, {}, json.dumps({"status": "degraded", "problems": problems}).encode()))
+    cli.run(["status", "--url", fake.http])
+    _, problem = capsys.readouterr().out.splitlines()
+    assert problem.isprintable()
+
+
 def test_counters_agree_with_their_numbers(fake, capsys):
     triggers = {"of": {"a": {"runs": 1, "failures": 2}}}
     fake.replies.append((200, {}, json.dumps({"status": "ok", "triggers": triggers}).encode()))
