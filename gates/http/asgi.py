@@ -25,6 +25,9 @@ because it may run under another ASGI server, for example in a test.
     Send the next `size` bytes of the response body without chunked encoding. Present only for HTTP/1.0, which has no
     chunks; the application calls it before every ASGI event.
 
+`CHUNK_WRITER_EXTENSION`: `create_writer() -> ChunkWriter`
+    Return a writer for the body of a streamed response that has started. Its writes may alternate with ASGI events.
+
 Three more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path,
 `GRANTED_AUTHORITY_SCOPE_KEY` by `admission.py`, and `router.CLIENT_ACCESS_ASGI_KEY` by the router.
 """
@@ -47,6 +50,7 @@ BODY_DECODING_LOCK_EXTENSION = "triplewire.decoding_lock"
 IS_BODY_COMPLETE_EXTENSION = "triplewire.is_body_complete"
 SEND_COMPLETE_RESPONSE_EXTENSION = "triplewire.send_complete_response"
 DISABLE_CHUNKING_EXTENSION = "triplewire.disable_chunking"
+CHUNK_WRITER_EXTENSION = "triplewire.chunk_writer"
 
 # True if the fast path counted the request against the rate limits before it fell back to ASGI.
 RATE_LIMIT_COUNTED_SCOPE_KEY = "triplewire.counted"

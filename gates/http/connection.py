@@ -350,6 +350,7 @@ class HttpConnection(HttpToolsProtocol):
             asgi.BODY_DECODING_LOCK_EXTENSION: self._limits.body_memory_budget.body_decoding_lock,
             asgi.IS_BODY_COMPLETE_EXTENSION: partial(_is_body_complete, self.cycle),
             asgi.SEND_COMPLETE_RESPONSE_EXTENSION: partial(_send_complete_response, self.cycle),
+            asgi.CHUNK_WRITER_EXTENSION: partial(ChunkWriter, self.cycle),
         }
         if self.scope["http_version"] == "1.0":
             extensions[asgi.DISABLE_CHUNKING_EXTENSION] = partial(_disable_chunking, self.cycle)
@@ -450,6 +451,30 @@ class HttpConnection(HttpToolsProtocol):
 
     def _close_after_response(self) -> None:
         super().shutdown()
+
+
+class ChunkWriter:
+    """A writer for the body of a streamed response. Unlike ASGI's `send`, it can be called outside a task."""
+
+    __slots__ = ("_flow", "_is_chunked", "_transport")
+
+    def __init__(self, cycle: RequestResponseCycle) -> None:
+        self._transport = cycle.transport
+        self._flow = cycle.flow
+        self._is_chunked = cycle.chunked_encoding
+
+    @property
+    def is_writable(self) -> bool:
+        """Whether the connection is open and its write buffer has room."""
+        return not (self._flow.write_paused or self._transport.is_closing())
+
+    def write(self, data: bytes) -> None:
+        """Send a part of the body, or add it to the write buffer. An empty part would end the body."""
+        self._transport.write(b"%x\r\n%b\r\n" % (len(data), data) if self._is_chunked else data)
+
+    async def drain(self) -> None:
+        """Wait until the write buffer has room, or the connection is lost."""
+        await self._flow.drain()
 
 
 def _is_body_complete(cycle: RequestResponseCycle) -> bool:

@@ -22,8 +22,6 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MethodNotAllowed, NotAcceptable
 from triplewire.broker.model import (
-    Failure,
-    Notification,
     Query,
     SubscribeRequest,
     SubscriptionResumePoint,
@@ -31,9 +29,8 @@ from triplewire.broker.model import (
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import bare_media_type
-from triplewire.broker.wire.subscribe import BrokerMessage, json_to_utf8
 from triplewire.gates.anonymous import refuse_anonymous_remote_access
-from triplewire.gates.http.asgi import choose_authority
+from triplewire.gates.http.asgi import CHUNK_WRITER_EXTENSION, choose_authority, get_extension
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 from triplewire.gates.sparql.query import read_query
@@ -41,10 +38,11 @@ from triplewire.gates.subscribers.connections import SubscriberConnection, Subsc
 from triplewire.gates.subscribers.leases import SubscriptionTokenGuard, create_send_queue
 from triplewire.gates.subscribers.send_queue import (
     BoundedSendQueue,
-    MessageBatch,
     ResumedOnAnotherConnection,
     SlowSubscriber,
 )
+
+from .writer import DirectEventWriter, EventWriter
 
 log = logging.getLogger("triplewire.gates.sse")
 
@@ -158,20 +156,12 @@ class ServerSentEventsGate:
         send_queue: BoundedSendQueue,
         leases: SubscriptionTokenGuard | None,
     ) -> None:
-        write_lock = asyncio.Lock()
-
-        async def send(batch: MessageBatch) -> None:
-            ends_with_failure = isinstance(batch[-1][0], Failure)
-            # Data that waits for a slow client must not reach it after its token has expired.
-            timeout_s = None if ends_with_failure or leases is None else leases.seconds_until_token_expiry
-            async with asyncio.timeout(timeout_s), write_lock:
-                await response.send_chunk(b"".join([_encode_event(message, text) for message, text in batch]))
-            if ends_with_failure:
-                send_queue.finish()  # the only subscription has ended, or is waiting for a new token
-
+        writer = EventWriter(response, send_queue, leases)
+        create_chunk_writer = get_extension(request.scope, CHUNK_WRITER_EXTENSION)
+        direct_writer = None if create_chunk_writer is None else DirectEventWriter(writer, create_chunk_writer())
         tasks = [
-            asyncio.create_task(send_queue.run_send_loop(send)),
-            asyncio.create_task(self._send_heartbeats(response, write_lock)),
+            asyncio.create_task(send_queue.run_send_loop(writer.send, direct_writer)),
+            asyncio.create_task(self._send_heartbeats(writer)),
             asyncio.create_task(request.wait_for_disconnect()),
         ]
         try:
@@ -193,11 +183,11 @@ class ServerSentEventsGate:
         if tasks[0] in done and tasks[0].exception() is None:
             await response.end_streaming()  # the subscription has ended, or the broker is shutting down
 
-    async def _send_heartbeats(self, response: HttpResponse, write_lock: asyncio.Lock) -> None:
+    async def _send_heartbeats(self, writer: EventWriter) -> None:
         while True:
             await asyncio.sleep(self._heartbeat_interval_s)
-            async with asyncio.timeout(self._limits.send_s), write_lock:
-                await response.send_chunk(b": still here\n\n")
+            async with asyncio.timeout(self._limits.send_s):
+                await writer.send_heartbeat()
 
 
 def _reserve_anonymous_socket(request: HttpRequest) -> contextlib.AbstractContextManager[object]:
@@ -214,10 +204,3 @@ def _parse_last_event_id(request: HttpRequest) -> SubscriptionResumePoint | None
     if not separator or not (sequence.isascii() and sequence.isdigit()):
         return None
     return SubscriptionResumePoint(spuid, int(sequence)) if len(sequence) < 20 else None
-
-
-def _encode_event(message: BrokerMessage, text: bytes) -> bytes:
-    if isinstance(message, Notification):
-        return b"id: %b#%d\ndata: %b\n\n" % (json_to_utf8(message.spuid), message.sequence, text)
-    event_type = b"error" if isinstance(message, Failure) else b"message"
-    return b"event: %b\ndata: %b\n\n" % (event_type, text)

@@ -23,7 +23,7 @@ ATTRIBUTES = {
         access_log chunked_encoding default_headers disconnected expected_content_length flow keep_alive message_event
         more_body on_response response_complete response_started scope transport waiting_for_100_continue
     """,
-    "flow": "pause_reading resume_reading write_paused",
+    "flow": "drain pause_reading resume_reading write_paused",
     "server_state": "default_headers",
     "config": "http_protocol_class",
     "server": "capture_signals config lifespan main_loop on_tick server_state servers should_exit started startup",
