@@ -44,6 +44,8 @@ class TrustedProxies:
 
     def includes(self, address: str) -> bool:
         """Return whether `address` is that of a trusted proxy."""
+        if not self._networks:
+            return False
         try:
             ip_address = ipaddress.ip_address(address)
         except ValueError:

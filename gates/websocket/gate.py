@@ -144,9 +144,10 @@ class WebSocketGate:
             await self._serve(connection, choose_authority(scope, self._authority))
 
     async def _serve(self, connection: SubscriberSocket, authority: Authority) -> None:
-        handshake_token = self._read_handshake_token(connection, authority)
+        headers = connection.headers
+        handshake_token = self._read_handshake_token(headers, authority)
         peer = connection.remote_address
-        address = self._trusted_proxies.find_client_address(peer[0], connection.headers) if peer else None
+        address = self._trusted_proxies.find_client_address(peer[0], headers) if peer else None
         try:
             session = WebSocketSession(
                 self._scheduler,
@@ -156,7 +157,7 @@ class WebSocketGate:
                 self._renewal_grace_s,
                 address=address,
                 admits_anonymous=not (
-                    "authorization" in connection.headers or connection.path.startswith(f"{SECURE_URL_PATH_PREFIX}/")
+                    "authorization" in headers or connection.path.startswith(f"{SECURE_URL_PATH_PREFIX}/")
                 ),
                 path_error=self._describe_wrong_url_path(connection),
                 handshake_token=handshake_token,
@@ -226,10 +227,9 @@ class WebSocketGate:
             tasks.add(asyncio.create_task(_close_when_token_ends(handshake_token, connection)))
         return tasks
 
-    def _read_handshake_token(self, connection: SubscriberSocket, authority: Authority) -> HandshakeToken | None:
+    def _read_handshake_token(self, headers: dict[str, str], authority: Authority) -> HandshakeToken | None:
         if self._cookie_policy is None or isinstance(authority, AllowAllAuthority):
             return None
-        headers = connection.headers
         return HandshakeToken(headers, authority, self._cookie_policy) if "authorization" in headers else None
 
     async def _wait_until_message_handled(self, receive_task: asyncio.Task[None], connection: SubscriberSocket) -> None:
