@@ -117,6 +117,7 @@ class BindingsDelta:
     removed: Counter[Row]
     # The codec's cache. One delta goes to many subscribers, and is encoded once.
     encoded: list[bytes] = field(default_factory=list, repr=False, compare=False)
+    compressed: bytes | None = field(default=None, repr=False, compare=False)  # the WebSocket gate's cache
 
     @classmethod
     def between(cls, vars: tuple[str, ...], before: Counter[Row], after: Counter[Row]) -> BindingsDelta:  # noqa: A002 - head.vars is the format's own name

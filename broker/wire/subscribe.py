@@ -50,6 +50,8 @@ from .results import (
     encode_named_terms,
 )
 
+# What follows the rows in an encoded notification.
+NOTIFICATION_SUFFIX = b"}}"
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 
@@ -283,7 +285,8 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
     if isinstance(message, Notification):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         subscriber_prefix = f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
-        return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_added_and_removed_rows(message.delta))
+        rows = encode_added_and_removed_rows(message.delta)
+        return b"".join((json_to_utf8(subscriber_prefix), rows, NOTIFICATION_SUFFIX))
     if isinstance(message, StepMessage):
         return _encode_step(message)
     if isinstance(message, Unsubscribed):

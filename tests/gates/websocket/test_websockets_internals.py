@@ -16,7 +16,7 @@ from websockets.asyncio.server import serve
         (
             "gates/websocket/server.py",
             ("data_received", "paused", "protocol", "send_context", "transport"),
-            ("close_rcvd",),
+            ("close_rcvd", "extensions"),
         ),
         ("gates/websocket/handshake_reader.py", (), ("parse", "parser", "reader")),
         (
