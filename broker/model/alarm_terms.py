@@ -11,6 +11,7 @@ from .views import QuadMatcher
 
 NAMESPACE = "urn:triplewire:"
 ACKNOWLEDGE_UPDATE_NAME = "acknowledge_alarm"
+LATE_ALARM_START = "late-"  # of the last part of an alarm's IRI
 
 ALARM = NamedNode(f"{NAMESPACE}Alarm")
 RULE = NamedNode(f"{NAMESPACE}rule")
@@ -80,6 +81,11 @@ class RuleTerms(NamedTuple):
             late_from=NamedNode(f"{iri}#lateFrom"),
             late_until=NamedNode(f"{iri}#lateUntil"),
         )
+
+
+def is_late_alarm(iri: str) -> bool:
+    """Check whether the IRI of an alarm says that it was raised from late readings."""
+    return iri.rpartition(":")[2].startswith(LATE_ALARM_START)
 
 
 def is_key_property(predicate: NamedNode) -> bool:

@@ -102,7 +102,7 @@ class LateRule:
     def build_mark(self, key: NamedNode, period: Period) -> list[Quad]:
         """Return the quads of a new mark."""
         terms = self._terms
-        node = NamedNode(f"{terms.alarm_prefix}late:{uuid.uuid4()}")
+        node = NamedNode(f"{terms.alarm_prefix}mark-{uuid.uuid4()}")
         return [
             Quad(node, terms.late_for, key, self._graph),
             Quad(node, terms.late_from, _build_time_literal(period.start), self._graph),
@@ -181,7 +181,7 @@ class LateRule:
 
     def write_raise(self, key: NamedNode, stretch: Stretch) -> tuple[NamedNode, str]:
         """Return a new alarm, and the update that stores it as an open one, so that outputs send its page."""
-        alarm = NamedNode(f"{self._terms.alarm_prefix}{uuid.uuid4()}")
+        alarm = NamedNode(f"{self._terms.alarm_prefix}{alarm_terms.LATE_ALARM_START}{uuid.uuid4()}")
         objects_by_property = {
             alarm_terms.RULE: self._terms.rule,
             alarm_terms.ABOUT: key,

@@ -164,7 +164,10 @@ class UndeliveredEventQueue(ConnectorStateFile):
                 deltas = self._store_change(change, variables, is_first=is_first)
                 if self._has_body:
                     deltas = [part for delta in deltas for part in self._alarms.withhold_all_clears(delta)]
-                self._add_events(events, self._insert_missed_alarms(change, deltas, missed_rows))
+                deltas = self._insert_missed_alarms(change, deltas, missed_rows)
+                if self._has_body:
+                    deltas = list(map(self._alarms.drop_misleading_all_clears, deltas))
+                self._add_events(events, deltas)
                 if self._has_body and change.is_initial_results:
                     self._add_events(events, self._alarms.list_retries(change.vars, chain(self._read_events(), events)))
                 variables = change.vars

@@ -19,9 +19,10 @@ import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from triplewire.broker.config.connectors import OutputConfig
-from triplewire.broker.model.alarm_terms import NAMESPACE
+from triplewire.broker.model.alarm_terms import NAMESPACE, is_late_alarm
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange, list_placeholder_names
 
@@ -80,6 +81,26 @@ class PagedAlarms:
                 self._database.execute("DELETE FROM rejected WHERE alarm = ? AND is_page", (alarm,))
         # Whatever their keys are, the all-clear of a sensor's old alarm must precede the page of its new one.
         return split_by_direction(change.vars, removed, change.added)
+
+    def drop_misleading_all_clears(self, change: QueryResultsChange) -> QueryResultsChange:
+        """Leave out the all-clear of a late alarm if it reads like that of an open one, which then ends both."""
+        late_rows = [row for row in change.removed if any(map(is_late_alarm, _ALARM_PATTERN.findall(row)))]
+        if not late_rows:
+            return change
+        open_rows = (row for alarm, rows in self._load_rows().items() if not is_late_alarm(alarm) for row in rows)
+        open_subjects = set(map(self._describe_subject, open_rows))
+        removed = change.removed.copy()
+        for row in late_rows:
+            if self._describe_subject(row) in open_subjects:
+                del removed[row]
+        return replace(change, removed=removed)
+
+    def _describe_subject(self, row: str) -> object:
+        """Return the IRIs in the all-clear of a row, or all its values if only a literal can name the sensor."""
+        iris = self._identify_subject(row)
+        if any(not iri.startswith(NAMESPACE) for iri in iris):
+            return iris
+        return json.dumps([*map(json.loads(row).get, self._all_clear_variables)])
 
     def list_retries(self, variables: tuple[str, ...], queued: Iterable[OutputEvent]) -> list[QueryResultsChange]:
         """Return the rejected messages that still hold for a new subscription, unless they are already `queued`."""

@@ -69,7 +69,7 @@ time = "time"
 # Call a webhook when an alarm is raised or cleared.
 [outputs.pager]
 url = "http://localhost:5000/alarms"
-query = "SELECT * { ?sensor tw:openAlarm ?alarm }"`;
+query = "SELECT * { ?alarm tw:about ?sensor FILTER NOT EXISTS { ?alarm tw:clearedAt ?cleared } }"`;
 
 export function createIntegrationTable() {
   const title = "Inputs, outputs and automation";

@@ -79,6 +79,14 @@ def test_alarms_of_two_windows_and_a_valve_equal_a_model(name):
         assert EvaluationStrategy.FULL not in {group.evaluation_strategy for group in groups}
 
 
+@pytest.mark.parametrize("first_states", [[("w1", 1, 1)], [("w2", 1, 1), ("w1", 1, 2)]])
+def test_window_that_closes_last_ends_the_period(first_states):
+    with start() as broker:
+        for state in ("v", 1, 0), *first_states, ("w2", 0, 3), ("w1", 0, 25):
+            report(broker, *state)
+        assert_alarms(broker, [(1, 25)])
+
+
 def test_clock_of_a_closed_window_does_not_lengthen_a_short_overlap():
     with start() as broker:
         for state in ("v", 1, 0), ("w1", 1, 1), ("w2", 0, 60), ("w1", 0, 3):

@@ -13,7 +13,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model.alarm_terms import RuleTerms
+from triplewire.broker.model.alarm_terms import LATE_ALARM_START, RuleTerms
 from triplewire.broker.wire.results import encode_term
 from triplewire.gates.connectors.events import QueryResultsChange
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
@@ -190,3 +190,18 @@ def test_corrected_receiver_knows_exactly_the_open_alarms(pager, seed):
             pager.restart(" ".join(rows))
             receive(0)
             assert (known, pager.queue.unpaged_alarm_count) == (open_alarms, 0)
+
+
+@pytest.mark.parametrize(
+    ("body_removed", "open_row", "is_sent"),
+    [("$name", "A1", False), ("$name", "A2", True), ("$name", "Ay", True), ("$name $alarm", "A1", True)],
+)
+def test_all_clear_of_a_late_alarm_is_left_out_if_it_reads_like_that_of_an_open_one(
+    pager, body_removed, open_row, is_sent
+):
+    pager.restart(open_row, body_removed=body_removed).deliver()
+    late_rows = Counter(row.replace(ALARM_PREFIX, ALARM_PREFIX + LATE_ALARM_START) for row in pager.encode("B1"))
+    changes = [(late_rows, Counter()), (Counter(), late_rows)]
+    pager.queue.enqueue_result_changes([QueryResultsChange(pager.columns, *each) for each in changes])
+    assert pager.deliver() == ("+B1 -B1" if is_sent else "+B1")
+    assert pager.change("").deliver() == f"-{open_row}"
