@@ -18,17 +18,19 @@ Generated code holds a list with the two *views* of an index, `[old, new]`. Both
 
 from __future__ import annotations
 
+import math
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from operator import attrgetter, itemgetter
-from typing import Any, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import GraphName, QuadMatcher
+from triplewire.spu.deadlines import parse_exact_timestamp
 
 from .rules import GraphMode, QuadSource
 from .run import NEW, OLD, Budget, WeightedRows
@@ -37,6 +39,7 @@ Positions: TypeAlias = tuple[int, ...]
 Views: TypeAlias = list[dict[Any, Collection[Any]]]
 
 MAX_CACHED_BUCKET_SIZE = 64
+_MAX_COMPARED_TIMES = 4000  # about as many as `parse_exact_timestamp` caches for the rules
 _STEPS_PER_STORE_LOOKUP = 5
 _MAX_GRAPHS_READ_SINGLY = 8  # with more, one lookup reads all graphs, and drops the quads of the others
 _RESOURCE_TYPES = (NamedNode, BlankNode)
@@ -52,6 +55,13 @@ class StoreAccess(Protocol):
     @property
     def match_quads(self) -> QuadMatcher:
         """The function that looks quads up in the store."""
+
+
+class TimeSpan(NamedTuple):
+    """The first and the last of some times, in nanoseconds since 1970."""
+
+    earliest_ns: int
+    latest_ns: int
 
 
 def make_picker(positions: Sequence[int]) -> Callable[[Any], Any]:
@@ -91,6 +101,9 @@ class QuadTable:
         is_default_graph = isinstance(source.graphs.single_graph, DefaultGraph)
         self._has_all_of_default_graph = is_default_graph and not source.has_only_blank_objects
         self._indexes: dict[Positions, _Index] = {}
+        self._is_empty: bool | None = None  # None if it is unknown
+        self._replaced_times: TimeSpan | None = None
+        self._has_compared_times = False  # whether `_replaced_times` belongs to the write in progress
         named = source.graphs.named_graphs
         self._graphs_to_read: list[GraphName] | None = None
         if named is not None and len(named) <= _MAX_GRAPHS_READ_SINGLY:
@@ -109,6 +122,22 @@ class QuadTable:
         """Return the rows that the write in progress has changed."""
         return self.changes
 
+    def is_empty_throughout_write(self) -> bool:
+        """Check whether the table has no rows, neither before nor after the write in progress."""
+        if self.changes:
+            return False
+        if self._is_empty is None:
+            self.store.budget.restart(math.inf, math.inf)  # no rule is running
+            self._is_empty = not any(True for _ in self.match_quads({}))
+        return self._is_empty
+
+    def find_replaced_times(self) -> TimeSpan | None:
+        """Return the span of the old and new objects if the write in progress only replaces times, or else None."""
+        if not self._has_compared_times:
+            self._has_compared_times = True
+            self._replaced_times = _find_replaced_times(self.changes)
+        return self._replaced_times
+
     def open(self, quads: Iterable[tuple[Quad, int]], *, is_huge: bool = False) -> None:
         """Set `changes` for a write that the store has applied, and let the old views show the table before that write.
 
@@ -118,6 +147,8 @@ class QuadTable:
             is_huge: Whether to save memory by iterating over `quads` again each time that `changes` is read. A table
                 that merges several graphs stores its changes anyway.
         """
+        self._is_empty = None
+        self._has_compared_times = False
         if self._has_all_of_default_graph and not is_huge:
             self.changes = changes = []
             for quad, weight in quads:
@@ -151,6 +182,7 @@ class QuadTable:
 
     def clear_caches(self) -> None:
         """Drop all cached buckets."""
+        self._is_empty = None
         for index in self._indexes.values():
             index.clear()
 
@@ -342,6 +374,20 @@ class _LargeBucket(Collection[Any]):
 
     def __len__(self) -> int:
         return sys.maxsize  # only to prefer another bucket
+
+
+def _find_replaced_times(changes: WeightedRows) -> TimeSpan | None:
+    if len(changes) > _MAX_COMPARED_TIMES:
+        return None
+    times_ns = []
+    net_weights: dict[tuple[Any, ...], int] = {}  # by the other columns
+    for row, weight in changes:
+        if (time_ns := parse_exact_timestamp(row[1])) is None:
+            return None
+        times_ns.append(time_ns)
+        key = (row[0], *row[2:])
+        net_weights[key] = net_weights.get(key, 0) + weight
+    return None if any(net_weights.values()) else TimeSpan(min(times_ns), max(times_ns))
 
 
 def _undo_changes(items: Iterable[Any], weights: dict[Any, int]) -> Iterator[Any]:

@@ -62,6 +62,7 @@ from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, ord
 from triplewire.spu.watch_list import WatchList
 
 from .anchors import list_anchored_patterns
+from .blind_spots import BlindSpots
 from .description import choose_label, describe_plan
 from .loading import StateLoader
 from .network import Network
@@ -134,6 +135,7 @@ class DataflowSpu(Spu):
         self._parameters = ParameterTable(())
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
+        self._blind_spots: BlindSpots | None = None
         self._path_loader = PathLoader(plan, network)
         self._windows = PlanWindows(plan, network, analyze)
         self._compiled_instance_count = 0
@@ -181,6 +183,7 @@ class DataflowSpu(Spu):
         if self._program is None:
             self._parameters = ParameterTable(instance.parameter_values)
             self._tables = self._network.acquire_tables(self.plan)
+            self._blind_spots = BlindSpots(self.plan, self._tables)
         elif self._parameters.admit(instance.parameter_values):
             self._program.close()
         elif 1 / _RECOMPILATION_FACTOR < count / self._compiled_instance_count < _RECOMPILATION_FACTOR:
@@ -206,6 +209,7 @@ class DataflowSpu(Spu):
             self._network.compile_queue.discard(self)
             self._network.release_tables(self._tables)
             self._program, self._tables = None, {}
+            self._blind_spots = None
 
     def _list_watched_patterns(self) -> tuple[AnchoredPattern, ...]:
         """List patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
@@ -473,6 +477,8 @@ class DataflowSpu(Spu):
         for missed in self._missed_writes.values():
             missed.add(*self._select_relevant(delta))
         network, now_ns = self._network, dataset.now_ns
+        if self._blind_spots is not None and self._blind_spots.hide_write(network.changed_tables, now_ns):
+            return {}
         run = Run(dataset, network.budget, (now_ns, now_ns), {}, {}, {}, network.changed_tables)
         quad_count = len(delta.inserted) + len(delta.deleted)
         if quad_count > _MAX_UNCOUNTED_QUADS and not any(isinstance(source, PathSource) for source in self._tables):
