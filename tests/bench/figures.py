@@ -27,6 +27,7 @@ BENCHMARKS = {
     "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),
     "networks": ("test_client_networks.py", "round_trips or silent", {}),
     "subscriptions": ("test_standing_queries.py", "SENT or few or shapes", {"STANDING": "100000"}),
+    "fan-out": ("test_subscriber_cost.py", "", {}),
     "own-graphs": ("test_own_graphs.py", "", {}),
     "inference": ("test_building.py", "soda_hall and memory", {}),
     "retention": ("test_building.py", "expire", {}),

@@ -41,6 +41,16 @@ http {{
             nchan_subscriber_first_message newest;
             nchan_subscriber_timeout 0;
         }}
+        location = /subscribe {{
+            nchan_subscriber websocket eventsource;
+            nchan_channel_id events;
+            nchan_subscriber_first_message newest;
+        }}
+        location = /publish-compressed {{
+            nchan_publisher http;
+            nchan_channel_id events;
+            nchan_deflate_message_for_websocket on;
+        }}
         location = /publish {{
             nchan_publisher http;
             nchan_channel_id events;
@@ -53,7 +63,7 @@ http {{
 
 
 class Nginx(Peer):
-    """nginx server with one nchan channel, delivered as chunks of endless HTTP responses."""
+    """nginx server with one nchan channel, delivered as chunks of endless HTTP responses, or at /subscribe."""
 
     name = "nchan"
     supports_workers = True
