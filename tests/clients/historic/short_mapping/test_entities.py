@@ -17,6 +17,7 @@ from triplewire.clients.historic.parts.output import MappingRunSettings
 from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
+from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses, draft_mapping
 from triplewire.clients.historic.short_mapping.live_series import LiveSeries
@@ -117,6 +118,19 @@ def test_report_counts_only_the_gaps_of_listed_entities(export, tmp_path, tmp_pa
     assert report.missing_cells == {"state": 2, "current_temperature": 1}
     lines = {line.decode().strip() for line in NQuadsPartFiles(str(tmp_path / "out")).read_lines()}
     assert lines == {f"{' '.join(quad)} ." for quad in preview_files(mapping).quads}
+
+
+@pytest.mark.slow
+def test_points_are_the_same_on_spark(export, tmp_path, tmp_path_factory):
+    from triplewire.clients.historic.mapping_run import run_mapping
+
+    plan = read_entities(export, "\n".join(line for line in LINES.splitlines() if "relay" in line or "door" in line))
+    points = PointMapping(plan, ("sensor", "property"), ("key_sensor", "key_property"))
+    run_mapping(shared_session(tmp_path_factory), points, {}, str(tmp_path / "spark"))
+    run_mapping_without_spark(points, {}, str(tmp_path / "plain"))
+    on_spark, plain = (sorted(NQuadsPartFiles(str(tmp_path / name)).read_lines()) for name in ("spark", "plain"))
+    assert on_spark == plain
+    assert len(plain) == 4
 
 
 def test_two_entities_that_give_one_series_different_values_conflict(export):
