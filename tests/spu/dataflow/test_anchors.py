@@ -157,3 +157,22 @@ def test_value_runs_only_the_plan_of_its_kind(pattern):
     delta = QuadDelta({Quad(NamedNode(f"{EX}x"), NamedNode(f"{EX}value"), Literal(1))}, set())
     assert len(groups) == 10
     assert core.subscriptions.find_affected_query_groups(delta, core.store) == groups[:1]
+
+
+def test_window_has_an_event_that_was_linked_before_its_sensor_had_the_constant():
+    core = ManualClockCore()
+    view = core.subscribe(f"SELECT * {{ ?s :site :a FILTER NOT EXISTS {{ ?s :reading ?r . ?r :at ?t {RECENT} }} }}")
+    for triple in (f":y :at {time_literal(0)}", ":x :reading :y", ":x :site :a"):
+        core.update(f"INSERT DATA {{ {triple} }}")
+    assert not view.bag
+
+
+def test_clock_learns_of_an_earlier_time_from_a_link_that_misses_the_anchor():
+    core = ManualClockCore()
+    core.update(f"INSERT DATA {{ :x :at {time_literal(0)} }}")
+    is_old = 'FILTER(?t < NOW() - "PT10S"^^xsd:duration)'
+    views = [core.subscribe(f"SELECT * {{ ?r :by {name} ; :kind :a ; :at ?t {is_old} }}") for name in (":s1", ":s2")]
+    for triple in (":x :by :s1", ":x :kind :a"):
+        core.update(f"INSERT DATA {{ {triple} }}")
+    core.pass_to(START + 11 * SECOND)
+    assert [len(view.bag) for view in views] == [1, 0]

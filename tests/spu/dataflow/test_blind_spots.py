@@ -78,3 +78,15 @@ def test_newer_time_runs_no_rule_of_a_plan_that_cannot_notice_it(query):
     with mock.patch.object(Program, "propagate", autospec=True, side_effect=Program.propagate) as propagate:
         core.update(f"DELETE WHERE {{ :x :at ?t }} ; INSERT DATA {{ :x :at {time_literal(-1)} }}")
     assert not propagate.called
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_window_gains_an_event_while_no_alarm_is_pending(order):
+    core = ManualClockCore()
+    core.update(f"INSERT DATA {{ :x :at {time_literal(-20)} }}")
+    view = core.subscribe(f"SELECT ?s {{ ?alarm {PENDING} ?s FILTER NOT EXISTS {{ ?s :reading/:at ?t {RECENT} }} }}")
+    new_time = f"DELETE WHERE {{ :x :at ?t }} ; INSERT DATA {{ :x :at {time_literal(0)} }}"
+    for update in order(["INSERT DATA { :a :reading :x }", new_time]):
+        core.update(update)
+    core.update(f"INSERT DATA {{ :alarm {PENDING} :a }}")
+    assert not view.bag
