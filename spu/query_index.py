@@ -47,7 +47,8 @@ class _AnchoredQueries(Generic[KeyT]):
         )
         reached: set[Term] = set()
         try:
-            for quad in quads:
+            # A replaced value is two quads, whose routes start at the same term.
+            for quad in {quad[self._route.start_position]: quad for quad in quads}.values():
                 reached.update(term for term in walker.follow_route(quad, self._route) if term in constants)
                 if len(reached) == len(constants):
                     break
