@@ -17,6 +17,7 @@ If the chain is "*", `first` and `last` are Unix times, and any event published 
 from __future__ import annotations
 
 import json
+import math
 from typing import Final, NamedTuple
 
 from .items import Item
@@ -51,6 +52,20 @@ def create_gap_marker(missing: MissingEvents, source_id: str) -> Item:
     body = json.dumps({"gap": missing._asdict()}, separators=(",", ":")).encode()
     event_id = f"gap-{missing.chain}-{missing.first}-{missing.last}"
     return Item(event_id, source_id, _JSON_MEDIA_TYPE, body, event_type=GAP_EVENT_TYPE)
+
+
+class MissedPeriodMarkers:
+    """Factory of the gap markers for periods of time. Their IDs differ, because a stream drops an ID that it has."""
+
+    def __init__(self, source_id: str) -> None:
+        self._source_id = source_id
+        self._last = 0
+
+    def create(self, since: float, until: float) -> Item:
+        """Create an event that tells consumers that events between two Unix times may be missing."""
+        first = max(1, math.floor(since))
+        self._last = max(first, math.ceil(until), self._last + 1)
+        return create_gap_marker(MissingEvents(ANY_PUBLISHER_CHAIN_ID, "", first, self._last), self._source_id)
 
 
 def parse_gap_marker(event: Item) -> MissingEvents | None:

@@ -95,6 +95,13 @@ def negotiate_response_format(accept: str | None, formats: ResponseFormats) -> R
     return best
 
 
+def names_media_type(accept: str, media_type: str) -> bool:
+    """Return whether an Accept header asks for a media type by its name, and not only by a wildcard."""
+    if media_type not in accept.lower():
+        return False
+    return any(name == media_type and quality > 0 for name, quality in _parse_accept(accept))
+
+
 def _parse_accept(accept: str) -> list[tuple[str, float]]:
     ranges: list[tuple[str, float]] = []
     for part in _COMMA_SEPARATED_ITEM.findall(accept):

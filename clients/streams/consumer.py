@@ -64,6 +64,11 @@ class _BaseStreamConsumer:
         return self._session.last_seen
 
     @property
+    def position(self) -> LastSeen | None:
+        """The place at which the consumer would resume. Unlike an ID, it lets a server detect every gap."""
+        return self._session.position
+
+    @property
     def is_connected(self) -> bool:
         """Whether a server is sending the stream. The consumer connects, and notices a loss, only while it iterates."""
         return self._session.is_connected
@@ -102,14 +107,15 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
         *others: URLs to try if `url` does not respond.
         settings: Timeouts and limits.
         authorization: Token, or source of tokens.
-        last_seen: ID of the event to resume after, if there is no `state` file yet.
+        last_seen: ID of the event to resume after, or an earlier consumer's `position`,
+            if there is no `state` file yet.
         state: File that stores the ID of the last processed event.
         compressed: Whether to request a compressed stream.
         filters: Predicates that an event must all satisfy.
         on_gap: Called when events may be missing.
         on_disconnect: Called with the error, if any, when a connection has ended and will be reopened.
         on_reconnect: Called when a connection has been reopened.
-        commands: Whether to also yield `Event-Source-Started`, `Event-Source-Finished` and gap markers.
+        commands: Whether to also yield `Event-Source-Started`, `Event-Source-Finished` and the events for gaps.
         transport: httpx transport, for tests.
 
     Raises:

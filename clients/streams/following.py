@@ -3,11 +3,11 @@
 As far as the server's history reaches, no event is lost or duplicated. Each connection requests the events
 after one that was processed (`last-seen`), and events that were already processed are dropped.
 
-**Detecting gaps.** A server that does not know the `last-seen` ID sends its whole history. The
-consumer therefore requests the events after the *second to last* one. If the history reaches back far enough, the
-last event arrives again first, and is dropped. If another event arrives first, the history is too short or the server
-has restarted, and `on_gap` is called. If only one event was ever received, or only one ID was given, the consumer
-relies on the header `Triplewire-Gap`, which Ztreamy's server does not send.
+**Detecting gaps.** The consumer's position names the server's history (`broker/wire/positions.py`). The server decides
+whether events may be missing, and says so in the head of its response, so `on_gap` does not wait for an event.
+
+Ztreamy's server has neither positions nor that header. There, the consumer requests the events after the *second to
+last* one. If the history reaches back far enough, the last event arrives again first. Otherwise `on_gap` is called.
 
 **Streams with several relays** (`servers.py`). Relays order the events of different publishers differently, so a new
 connection starts some time before the last event (`seen_events.py`). A Triplewire server that has the requested event
@@ -17,9 +17,7 @@ requested event starts at its maximum age (`away`). Relays replace events that t
 which also trigger `on_gap`.
 
 **A relay that restarts** fetches the recent events again, one publisher after the other, and so has a new order at the
-same URL. The consumer notices that by the stream's ID, which ends the `Aggregator-Ids` of each event and heartbeat. It
-then repeats its request with an overlap, as for another relay. A server that still has its order needs no overlap,
-which could only repeat events that the consumer no longer remembers.
+same URL. The consumer therefore always offers an overlap. A server that still has the position's history ignores it.
 
 **A new consumer** resumes at the position that its first response named, until it has an event.
 
@@ -54,15 +52,12 @@ from triplewire.clients.settings import create_reconnect_backoff
 
 from .connecting import StreamConnector
 from .last_seen import LastSeen, LastSeenPositionFile
-from .progress import ConsumerProgress
+from .progress import ConsumerProgress, is_history_gap_event
 from .seen_events import monotonic_time_s
 from .servers import StreamServerSelector
 from .settings import StreamSettings
 
 logger = logging.getLogger("triplewire.clients")
-
-# These commands concern only the connection and are not in any history. The consumer does not need them.
-_IGNORED_CONNECTION_COMMANDS = {HEARTBEAT_COMMAND, STREAM_FINISHED_COMMAND}
 
 _MAX_INFLATED_CHUNK_BYTES = 256 * 1024
 _ZLIB_WINDOW_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
@@ -81,7 +76,8 @@ class Gap:
 
     Attributes:
         last_seen: ID of the last event before the gap, or "" if none was received.
-        first: First event after the gap, or the gap marker if `missing` is set.
+        first: The gap marker if `missing` is set. Otherwise an event of the type `Triplewire-History-Gap` if the server
+            has reported the gap, or else the first event after the gap.
         missing: Events that the relay could not fetch. If this is set, the loss is certain.
     """
 
@@ -172,6 +168,11 @@ class ConsumerSession:
         """The ID of the last event that the application has finished with, after which the consumer would resume."""
         return self._stream_progress.last_seen_event_id
 
+    @property
+    def position(self) -> LastSeen | None:
+        """The position at which the consumer would resume."""
+        return self._stream_progress.last_seen
+
     def iter_steps(self) -> ConsumerStepGenerator:
         """Yield the requests, reads and waits for the caller to perform, and the batches of events that result.
 
@@ -184,18 +185,18 @@ class ConsumerSession:
             ConnectionLost: The first connection failed, or any connection if `reconnect` is off.
         """
         self._unprocessed_events.clear()  # left over from an abandoned iteration
-        is_repeated_request = False
         while True:
-            is_reconnect = self._connector.has_connected and not is_repeated_request
+            is_reconnect = self._connector.has_connected
             reply = yield from self._connector.connect()
             self.is_connected = True
             self._disconnect_error = None
-            self._stream_progress.on_connected(reply)
+            gap_event = self._stream_progress.on_connected(reply)
             if is_reconnect and self._hooks.on_reconnect is not None:
                 self._hooks.on_reconnect()
-            is_repeated_request = False
             try:
-                is_repeated_request = yield from self._read_stream(reply)
+                if gap_event is not None:
+                    yield from self._deliver_gap_event(gap_event)
+                yield from self._read_stream(reply)
             except ConnectionLost as error:
                 self._disconnect_error = error
             except BrokerMisbehaved as error:
@@ -206,8 +207,6 @@ class ConsumerSession:
             finally:
                 self.is_connected = False
                 self._stream_progress.save_position()
-            if is_repeated_request:
-                continue
             if not self._settings.reconnect:
                 if self._disconnect_error is not None:
                     raise self._disconnect_error
@@ -236,8 +235,18 @@ class ConsumerSession:
         self.mark_delivered_events_processed()
         self._stream_progress.save_position()
 
-    def _read_stream(self, reply: HttpReply) -> Generator[ConsumerIoStepOrBatch, Any, bool]:
-        """Deliver the events of a response. Return True if the request must be repeated with an overlap."""
+    def _deliver_gap_event(self, event: Item) -> ConsumerStepGenerator:
+        """Report a gap, and only then move beyond it, so that a program that is killed in between is told again."""
+        self._report_missed_events(event)
+        self._unprocessed_events.append(event)
+        if self._hooks.deliver_command_events:
+            self._event_being_processed = event
+            yield (event,)
+        self._mark_all_events_processed()
+        self._stream_progress.save_position()
+
+    def _read_stream(self, reply: HttpReply) -> ConsumerStepGenerator:
+        """Deliver the events of a response. One that the end of the connection has truncated is sent again."""
         reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS, self._log_invalid_event)
         decompressor = StreamDecompressor(reply.headers.get("content-encoding", ""))
         while data := (yield ReadResponseChunkStep(reply)):
@@ -248,8 +257,6 @@ class ConsumerSession:
                     events = reader.feed(chunk)
                 except ItemError as error:
                     raise self._build_protocol_error(error) from error
-                if self._stream_progress.check_for_new_order(events):
-                    return True
                 for part in _split_events_at_gap_markers(events):
                     if selected := self._select_events_to_deliver(part):
                         self._event_being_processed = selected[-1]
@@ -258,7 +265,6 @@ class ConsumerSession:
                 if reader.error is not None:
                     raise self._build_protocol_error(reader.error)
             self._stream_progress.save_position()
-        return False  # An event that was truncated by the end of the connection is sent again.
 
     def _log_invalid_event(self, error: ItemError) -> None:
         """Log and skip an invalid event. Raising would not help, because every reconnect would deliver it again."""
@@ -272,21 +278,23 @@ class ConsumerSession:
 
         Gaps are reported, and all new events are added to the unprocessed ones.
         """
-        new_events: dict[str, Item] = {}
+        new_events: dict[tuple[str, bytes], Item] = {}
         for event in events:
-            if event.command in _IGNORED_CONNECTION_COMMANDS:
+            key = (event.event_id, event.body)
+            if event.command == STREAM_FINISHED_COMMAND:
                 continue
-            is_duplicate = event.event_id in self._stream_progress
+            if event.command == HEARTBEAT_COMMAND:
+                new_events[key] = event
+                continue
+            is_duplicate = self._stream_progress.has_processed(event) or key in new_events
             missing = parse_gap_marker(event)
             if missing is not None:
-                if not is_duplicate and event.event_id not in new_events:
+                if not is_duplicate:
                     self._report_missed_events(event, missing)
-            elif self._stream_progress.may_have_missed_events_before(
-                event, is_duplicate=is_duplicate or event.event_id in new_events
-            ):
+            elif self._stream_progress.may_have_missed_events_before(event, is_duplicate=is_duplicate):
                 self._report_missed_events(event)
             if not is_duplicate:
-                new_events.setdefault(event.event_id, event)
+                new_events[key] = event
         self._unprocessed_events.extend(new_events.values())
         return tuple(event for event in new_events.values() if self._should_deliver_event(event))
 
@@ -297,7 +305,7 @@ class ConsumerSession:
 
     def _should_deliver_event(self, event: Item) -> bool:
         if event.command is not None or parse_gap_marker(event) is not None:
-            return self._hooks.deliver_command_events
+            return self._hooks.deliver_command_events and event.command != HEARTBEAT_COMMAND
         return all(passes(event) for passes in self._hooks.filters)
 
     def _report_missed_events(self, first: Item, missing: MissingEvents | None = None) -> None:
@@ -306,7 +314,8 @@ class ConsumerSession:
 
     def _record_processed_event(self, event: Item) -> None:
         self._stream_progress.record_processed_event(event)
-        self._has_relay_sent_invalid_data = False
+        if event.command != HEARTBEAT_COMMAND and not is_history_gap_event(event):
+            self._has_relay_sent_invalid_data = False
 
 
 def _split_events_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:

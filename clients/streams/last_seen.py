@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.files import write_atomically
 
-# Enough for three escaped IDs of maximum header size and a URL. A larger file is not a state file.
+# Enough for four escaped IDs of maximum header size and a URL. A larger file is not a state file.
 _MAX_STATE_FILE_BYTES = 1024 * 1024
 
 
@@ -20,13 +20,15 @@ class LastSeen:
 
     Attributes:
         last_event_id: ID of the last processed event.
-        previous_event_id: ID of the event before it, if known. The consumer resumes after this one, so that
-            receiving the last event again proves that the server's history has no gap.
+        previous_event_id: ID of the event before it, if known. Without `position`, the consumer resumes after this
+            one, so that receiving the last event again proves that the server's history has no gap.
         relay_url: URL of the relay that sent the event, if there are several. Relays order the events of
             different publishers differently.
         published_at: Unix time at or before which the last event was published, if known.
-        stream_id: ID of the stream that sent the event, if known. A server that has lost its order of events, as
-            in a restart, has a new ID.
+        stream_id: ID of the stream that sent the event, if known.
+        position: Value of `last-seen` that also names the server's history, if the server has such positions. After a
+            heartbeat or a gap, it lies beyond the last event.
+        body_checksums: CRC-32 of the bodies of the last event and the one before it, as far as they are known.
     """
 
     last_event_id: str
@@ -34,6 +36,8 @@ class LastSeen:
     relay_url: str | None = None
     published_at: float | None = None
     stream_id: str | None = None
+    position: str | None = None
+    body_checksums: tuple[int, ...] = field(default=(), compare=False)
 
 
 class LastSeenPositionFile:
@@ -64,19 +68,23 @@ class LastSeenPositionFile:
             relay = document.get("relay")
             at = document.get("at")
             stream_id = document.get("stream")
+            position = document.get("position")
+            checksums = tuple(document.get("bodies", ()))
         except (ValueError, RecursionError, KeyError, TypeError, AttributeError):
-            last = before = relay = at = stream_id = 0
+            last = before = relay = at = stream_id = position = 0
+            checksums = ()
         if (
             not isinstance(last, str)
-            or not all(isinstance(value, str | None) for value in (before, relay, stream_id))
+            or not all(isinstance(value, str | None) for value in (before, relay, stream_id, position))
+            or not all(isinstance(checksum, int) for checksum in checksums)
             or not isinstance(at, float | None)
         ):
             raise ClientError(f"{self.path}: expected a consumer's state file with the last event's ID")
-        return LastSeen(last, before, relay, at, stream_id)
+        return LastSeen(last, before, relay, at, stream_id, position, checksums)
 
     def save(self, position: LastSeen) -> None:
         """Write a consumer's position in the stream to the file as JSON, atomically replacing the previous one."""
-        document: dict[str, str | float | None] = {
+        document: dict[str, object] = {
             "last_seen": position.last_event_id,
             "before": position.previous_event_id,
         }
@@ -86,5 +94,8 @@ class LastSeenPositionFile:
             document["at"] = position.published_at
         if position.stream_id is not None:
             document["stream"] = position.stream_id
+        if position.position is not None:
+            document["position"] = position.position
+            document["bodies"] = position.body_checksums
         text = json.dumps(document)
         write_atomically(self.path, f"{text}\n".encode(), private=True, sync=False)

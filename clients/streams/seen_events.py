@@ -24,9 +24,12 @@ from __future__ import annotations
 import math
 import sys
 import time
+import zlib
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
+
+from triplewire.broker.wire.items import Item
 
 # An event that arrived this long before the last one has reached the other relays.
 RELAY_PROPAGATION_TIME_S = 2.0
@@ -63,6 +66,13 @@ class RelayResumePoint(NamedTuple):
     event_received_at: float
 
 
+class EventChecksums(NamedTuple):
+    """What tells events with the same ID apart: the CRC-32 of the body, and the fingerprint that positions have."""
+
+    body: int
+    fingerprint: str = ""
+
+
 class SeenEvents:
     """The IDs and arrival times of a consumer's recent events, for dropping duplicates and choosing where to resume.
 
@@ -88,6 +98,7 @@ class SeenEvents:
             (event_id, (self._initial_position_at, -math.inf)) for event_id in previous_ids
         )
         self._total_id_chars = sum(map(len, self._arrival_and_publish_times_by_id))
+        self.checksums_by_id: dict[str, EventChecksums] = {}  # A saved position may lack them.
         self._gap_marker_ids: OrderedDict[str, None] = OrderedDict()
         # All events that arrived since then are remembered.
         self._all_events_remembered_since: float | None = None
@@ -102,6 +113,13 @@ class SeenEvents:
 
     def __contains__(self, event_id: str) -> bool:
         return event_id in self._arrival_and_publish_times_by_id or event_id in self._gap_marker_ids
+
+    def has_event(self, event: Item) -> bool:
+        """Return whether an event is remembered. A publisher may use an old ID for another body."""
+        if event.event_id not in self:
+            return False
+        checksums = self.checksums_by_id.get(event.event_id)
+        return checksums is None or checksums.body == zlib.crc32(event.body)
 
     def on_connected(self, age_s: float | None = None) -> None:
         """Record when a new connection was opened, and how late the events that it replays may be.
@@ -126,7 +144,9 @@ class SeenEvents:
         """Record the current time as the arrival time of the events in the chunk that was just received."""
         self._chunk_received_at = self._clock()
 
-    def add(self, event_id: str, origin: str = "", delay_s: float = math.inf) -> None:
+    def add(
+        self, event_id: str, origin: str = "", delay_s: float = math.inf, checksums: EventChecksums | None = None
+    ) -> None:
         """Remember a processed event's ID and arrival time, and forget the oldest IDs if there are too many.
 
         `origin` is the stream to which the event was first published, at most `delay_s` seconds before it arrived
@@ -137,6 +157,9 @@ class SeenEvents:
         if event_id not in self._arrival_and_publish_times_by_id:
             self._total_id_chars += len(event_id)
         self._arrival_and_publish_times_by_id[event_id] = (now, self._last_event_published_at)
+        self._arrival_and_publish_times_by_id.move_to_end(event_id)
+        if checksums is not None:
+            self.checksums_by_id[event_id] = checksums
         self._last_arrival_by_origin_stream[origin] = now
         self._last_arrival_by_origin_stream.move_to_end(origin)
         if len(self._last_arrival_by_origin_stream) > _MAX_TRACKED_ORIGIN_STREAMS:
@@ -147,6 +170,7 @@ class SeenEvents:
         ):
             evicted_id, (received_at, _) = self._arrival_and_publish_times_by_id.popitem(last=False)
             self._total_id_chars -= len(evicted_id)
+            self.checksums_by_id.pop(evicted_id, None)
             self._all_events_remembered_since = max(
                 received_at,
                 self._all_events_remembered_since if self._all_events_remembered_since is not None else now,

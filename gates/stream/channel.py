@@ -31,10 +31,12 @@ from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfi
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.positions import Position
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import QuotaResource as Countable
 
 from .entry import StreamEntry
+from .history.history import HistoryIdentity
 
 _LENGTH_PREFIX = struct.Struct("!I")
 
@@ -62,6 +64,8 @@ class StreamOpened(NamedTuple):
     last_event_number: int
     heartbeat_interval_s: float
     source_graphs: GraphSet
+    history_identity: HistoryIdentity
+    history_starts_after: Position
 
 
 class EventsAdded(NamedTuple):

@@ -15,6 +15,7 @@ from websockets.frames import Frame, Opcode
 
 from triplewire.broker.wire.event_json import encode_event_as_json, encode_events_as_json_lines
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, encode_event
+from triplewire.broker.wire.positions import POSITION_EVENT_TYPE, get_position_after
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 # Client libraries reject messages over 1 MiB by default. A single larger event is still sent as one message.
@@ -44,6 +45,8 @@ def _encode_sse_event(event: Item) -> bytes:
     """Encode a server-sent event whose `id` a browser returns as Last-Event-ID. A heartbeat becomes a comment."""
     if event.command == HEARTBEAT_COMMAND:
         return b":\n\n"
+    if event.event_type == POSITION_EVENT_TYPE and not event.aggregator_ids:  # Published events have some.
+        return b"id: %b\n\n" % event.event_id.encode()  # Without data, a browser dispatches nothing (HTML, 9.2.6).
     return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_event_as_json(event))
 
 
@@ -51,6 +54,24 @@ ZTREAMY_WIRE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda b
 LDJSON_FORMAT: Final = StreamFormat("application/x-ldjson", lambda batch: batch.ldjson_bytes)
 # Browsers always accept deflate.
 SSE_FORMAT: Final = StreamFormat("text/event-stream", _encode_sse_batch, ignores_accept_encoding=True)
+
+
+def create_position_event(position: str) -> Item:
+    """Create the event that tells a consumer its position."""
+    return Item(position, "", "text/plain", event_type=POSITION_EVENT_TYPE)
+
+
+def add_position_events(batch: StreamEntryBatch, wire_format: StreamFormat, epoch: str) -> StreamEntryBatch:
+    """Return a batch with a position event at its end, or after each event if an EventSource resumes by itself."""
+    entries = []
+    for entry in batch.entries:
+        entries.append(entry)
+        if wire_format is SSE_FORMAT or entry is batch.entries[-1]:
+            event = entry.event
+            is_heartbeat = event.command == HEARTBEAT_COMMAND
+            position = event.event_id if is_heartbeat else get_position_after(event, epoch).encode()
+            entries.append(StreamEntry(entry.event_number, create_position_event(position), entry.accepted_at))
+    return StreamEntryBatch(batch.stream_name, tuple(entries))
 
 
 def encode_websocket_frame(opcode: Opcode, data: bytes = b"") -> bytes:

@@ -15,7 +15,8 @@ from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
-from triplewire.broker.wire.media import bare_media_type
+from triplewire.broker.wire.media import bare_media_type, names_media_type
+from triplewire.broker.wire.positions import POSITION_PREFIX
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
@@ -40,6 +41,8 @@ _NON_FILTER_QUERY_PARAMETERS = frozenset(
         "past-events-limit",
         "non-blocking",
         "gap-event",
+        "positions",
+        "newest-seen",
         _ACCESS_TOKEN_PARAMETER,
     }
 )
@@ -69,6 +72,7 @@ class ReplayParameters(NamedTuple):
     max_past_events: int | None
     replay_before_last_seen_s: float | None = None
     last_seen_max_age_s: float | None = None
+    newest_seen: str = ""  # the position after the last event, if `last-seen` is an earlier one
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +134,8 @@ class StreamRequest:
     def replay_parameters(self) -> ReplayParameters:
         """Return the parameters that say which past events the client wants replayed, such as `last-seen`.
 
-        Last-Event-ID overrides `last-seen`, because a browser repeats the original URL when it reconnects.
+        Last-Event-ID overrides `last-seen`, because a browser repeats the original URL when it reconnects. For
+        the same reason, `past-events-limit` does not apply to that header, or to a position that a server has issued.
 
         Raises:
             NotFound: `past-events-limit` is not a number. Ztreamy also responds with 404.
@@ -141,37 +146,54 @@ class StreamRequest:
         if limit is not None and _PAST_EVENTS_LIMIT_PATTERN.fullmatch(limit) is None:
             raise NotFound(f"past-events-limit must be a number of events, not {limit:.40}")
         last_seen = _decode_event_id(self.headers.get("last-event-id", "")) or parameters.get("last-seen") or None
+        if self.headers.get("last-event-id") or (last_seen or "").startswith(POSITION_PREFIX):
+            limit = None
         overlap_s = _parse_seconds(parameters, "overlap")
         if overlap_s is not None:
             overlap_s = min(overlap_s, MAX_REPLAY_OVERLAP_S)
         return ReplayParameters(
-            last_seen, None if limit is None else int(limit), overlap_s, _parse_seconds(parameters, "away")
+            last_seen,
+            None if limit is None else int(limit),
+            overlap_s,
+            _parse_seconds(parameters, "away"),
+            parameters.get("newest-seen", ""),
         )
 
     @property
     def is_non_blocking_poll(self) -> bool:
         """Whether a long poll must return immediately, even without events."""
-        return dict(self.query_parameters()).get("non-blocking", "0") not in {"", "0"}
+        return self._has_flag("non-blocking")
 
     @property
     def wants_gap_event(self) -> bool:
         """Whether the client asks for an event that tells it if the history does not reach back to `last-seen`."""
-        return dict(self.query_parameters()).get("gap-event", "0") not in {"", "0"}
+        return self._has_flag("gap-event")
+
+    @property
+    def wants_positions(self) -> bool:
+        """Whether the client asks for its position among the events. An EventSource needs that to learn of any gap."""
+        if self._has_flag("positions"):
+            return True
+        return self.wants_gap_event and not self.is_websocket and self.requested_wire_format() is SSE_FORMAT
+
+    def _has_flag(self, name: str) -> bool:
+        return bool(self.query) and dict(self.query_parameters()).get(name, "0") not in {"", "0"}
+
+    def names_media_type(self, media_type: str) -> bool:
+        """Return whether Accept asks for a media type by its name."""
+        return names_media_type(self.headers.get("accept", ""), media_type)
 
     def requested_wire_format(self) -> StreamFormat:
-        """Return the event format that Accept names: JSON lines, server-sent events, or by default Ztreamy's format.
-
-        Like Ztreamy, this searches the header for a substring.
-        """
-        accept = self.headers.get("accept", "")
-        if "application/x-ldjson" in accept:
-            return LDJSON_FORMAT
-        return SSE_FORMAT if "text/event-stream" in accept else ZTREAMY_WIRE_FORMAT
+        """Return the event format that Accept names: JSON lines, server-sent events, or by default Ztreamy's format."""
+        for wire_format in (LDJSON_FORMAT, SSE_FORMAT):
+            if self.names_media_type(wire_format.media_type):
+                return wire_format
+        return ZTREAMY_WIRE_FORMAT
 
     @property
     def accepts_json(self) -> bool:
         """Whether the response to a long poll should be JSON."""
-        return "application/json" in self.headers.get("accept", "")
+        return self.names_media_type("application/json")
 
     @property
     def accepts_deflate(self) -> bool:

@@ -325,7 +325,7 @@ class Stream(FeedListenersMixin):
 def create_heartbeat(history: StreamHistory, number: int, stream_id: str) -> StreamEntry:
     """Create a heartbeat event whose ID lets a consumer resume after the newest event in `history`.
 
-    Like every event, it carries the stream's ID, by which a consumer notices that a relay has restarted.
+    Like every event, it carries the stream's ID, by which older consumers notice that a relay has restarted.
     """
     now = history.clock()
     event = create_command_event(HEARTBEAT_COMMAND, history.new_heartbeat_id(), timestamp=format_timestamp(now))

@@ -22,6 +22,7 @@ from triplewire.clients.commands.common import (
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.streams.following import Gap
+from triplewire.clients.streams.progress import is_history_gap_event
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import publish_url
 
@@ -91,10 +92,7 @@ def warn_about_missed_events(gap: Gap) -> None:
             file=sys.stderr,
         )
         return
-    print(
-        (
-            f"triplewire: events may be missing between {escape_control_characters(gap.last_seen)} "
-            f"and {escape_control_characters(gap.first.event_id)}"
-        ),
-        file=sys.stderr,
-    )
+    place = f"after {gap.last_seen}"
+    if not is_history_gap_event(gap.first):
+        place = f"between {gap.last_seen} and {gap.first.event_id}"
+    print(f"triplewire: events may be missing {escape_control_characters(place)}", file=sys.stderr)

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 
 import click
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.wire.gap_markers import MissedPeriodMarkers
 from triplewire.clients.commands.common import report_disconnect, run_until_signal
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.settings import create_reconnect_backoff
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
+from triplewire.clients.streams.progress import is_history_gap_event, parse_event_timestamp
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url
@@ -77,14 +80,20 @@ async def copy_events(
     """Publish the consumer's events, batch by batch, until the consumer ends.
 
     If publishing fails temporarily, `on_lost` is called and the batch is retried. The next batch is read only
-    after the target has accepted this one.
+    after the target has accepted this one. A gap that the source reports becomes a gap marker in the target.
 
     Raises:
         BrokerRefused: One of the servers rejected a request with a 4xx status.
         ClientError: The consumer failed.
     """
     backoff = create_reconnect_backoff(settings)
-    async for batch in consumer.batches():
+    markers = MissedPeriodMarkers("mirror")
+    last_published_at = 0.0
+    async for events in consumer.batches():
+        batch = [
+            markers.create(last_published_at, time.time()) if is_history_gap_event(event) else event for event in events
+        ]
+        last_published_at = parse_event_timestamp(events[-1]) or last_published_at
         while True:
             try:
                 await publisher.publish(*batch)

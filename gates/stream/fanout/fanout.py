@@ -26,7 +26,7 @@ from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.views import FilteredFeed
-from triplewire.gates.stream.formats import StreamFormat
+from triplewire.gates.stream.formats import StreamFormat, add_position_events
 from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.responses import build_streaming_response_head, encode_http_chunk
 
@@ -174,6 +174,7 @@ class ResponseEncoding(NamedTuple):
     wire_format: StreamFormat
     uses_deflate: bool
     uses_chunked_encoding: bool
+    has_position_events: bool = False
 
 
 class EncodedReplayChunk(NamedTuple):
@@ -337,7 +338,7 @@ class WireFormatBroadcaster:
     def _encode_batch(self, batch: StreamEntryBatch) -> list[tuple[ConsumerBroadcastSet, bytes]]:
         if not any(map(len, self._list_broadcast_sets())):
             return []
-        body = self.response_encoding.wire_format.encode_batch(batch)
+        body = self._encode_events(batch)
         if not self.response_encoding.uses_deflate:
             return [(self._direct_consumers, body)]
         outputs = [] if self._shared_compressors is None else self._shared_compressors.compress(body)
@@ -374,6 +375,12 @@ class WireFormatBroadcaster:
         if len(self) == 1:
             self._temporary_replay_chunks.clear()  # The next batch of a filter may be hours away.
         self._choose_broadcast_set().add(consumer)
+
+    def _encode_events(self, batch: StreamEntryBatch) -> bytes:
+        wire_format = self.response_encoding.wire_format
+        if self.response_encoding.has_position_events:
+            batch = add_position_events(batch, wire_format, self._fanout.feed.history.identity.epoch)
+        return wire_format.encode_batch(batch)
 
     def _get_replay_chunk(self, position: int) -> EncodedReplayChunk:
         self._evict_stale_replay_chunks()
@@ -420,7 +427,7 @@ class WireFormatBroadcaster:
         if not count:
             return EncodedReplayChunk(b"", position)
         batch = StreamEntryBatch(missed.stream_name, missed.entries[:count])
-        body = self.response_encoding.wire_format.encode_batch(batch)
+        body = self._encode_events(batch)
         return EncodedReplayChunk(
             self._apply_transfer_encoding(
                 compress_self_contained_blocks(body, self._compression_level)

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Sequence
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, encode_event
+from triplewire.broker.wire.positions import get_position_after
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.requests import ReplayParameters
@@ -85,9 +86,10 @@ class FilteredHistory(StreamHistory):
         full_history = pool.full_history
         self.name = full_history.name
         self.clock = full_history.clock
+        self.identity = full_history.identity
         self.last_event_number = start_number
         self.last_evicted_event_number = full_history.last_evicted_event_number
-        self.starts_after_event_id = full_history.starts_after_event_id
+        self.starts_after = full_history.starts_after
         self._first_retained_index = 0
         self._entries = []
         self._pool = pool
@@ -96,8 +98,8 @@ class FilteredHistory(StreamHistory):
     def _set_unchecked_until(self, number: int) -> None:
         entry = self._find_stream_entry_up_to(number)
         self.unchecked_until = number
-        self._last_unchecked_id = (
-            self._pool.full_history.starts_after_event_id if entry is None else entry.event.event_id
+        self._last_unchecked_position = (
+            self._pool.full_history.starts_after if entry is None else get_position_after(entry.event)
         )
 
     def _find_stream_entry_up_to(self, number: int) -> StreamEntry | None:
@@ -196,16 +198,14 @@ class FilteredHistory(StreamHistory):
         if number > self.last_evicted_event_number:
             self.last_evicted_event_number = number
             are_all_evicted = number == self.unchecked_until
-            self.starts_after_event_id = (
-                self._last_unchecked_id if are_all_evicted else full_history.starts_after_event_id
-            )
+            self.starts_after = self._last_unchecked_position if are_all_evicted else full_history.starts_after
 
     def drop_oldest_entry(self) -> None:
         """Remove the oldest entry, which the pool has evicted."""
         entry = self._entries.pop(0)
         if entry.event_number > self.last_evicted_event_number:
             self.last_evicted_event_number = entry.event_number
-            self.starts_after_event_id = entry.event.event_id
+            self.starts_after = get_position_after(entry.event)
 
     def close(self) -> None:
         """Release the retained events."""

@@ -86,6 +86,19 @@ class HistoryFile:
         except OSError as error:
             raise _to_store_error(path, error) from error
 
+    def has_all_events(self) -> bool:
+        """Return whether the file has never been rewritten, and so starts with the stream's first event.
+
+        Raises:
+            StoreError: The file cannot be read.
+        """
+        try:
+            head = os.pread(self._fd, _RECORD_HEADER_STRUCT.size, 0)
+        except OSError as error:
+            raise _to_store_error(self.path, error) from error
+        _, _, _, last_number, _ = _RECORD_HEADER_STRUCT.unpack(head)
+        return not last_number
+
     def append(self, entries: Sequence[StreamEntry]) -> None:
         """Append events, with their numbers and acceptance times, to the file.
 

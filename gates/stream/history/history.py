@@ -12,11 +12,13 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from operator import attrgetter
+from typing import NamedTuple
 from uuid import uuid4
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, encode_event
+from triplewire.broker.wire.positions import Position, find_named_event, get_position_after
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 _get_event_number = attrgetter("event_number")
@@ -26,8 +28,13 @@ _MAX_CACHED_REPLAYS = 4
 # A consumer that resumes after a heartbeat saw a recent one. Streams in an overlay send one every ten seconds, so
 # this covers more than an hour.
 _MAX_REMEMBERED_HEARTBEATS = 512
-# A heartbeat's ID is alive:<uuid>:<ID of the newest event before it>.
-_HEARTBEAT_ID_PREFIX = "alive:"
+
+
+class HistoryIdentity(NamedTuple):
+    """The epoch that a history's positions name, and the Unix time since which it has been collecting events."""
+
+    epoch: str
+    created_at: float
 
 
 class StreamHistory:
@@ -42,6 +49,7 @@ class StreamHistory:
         self._max_bytes = config.history_bytes
         self._max_age_s = config.history_s  # 0 means no limit
         self.clock = clock
+        self.identity = HistoryIdentity(uuid4().hex[:12], clock())
         self.clock_for_max_age = clock  # a server replaces it with one that holds deletions after a step
         # Entries before `_first_retained_index` are evicted, and are deleted from the list from time to time.
         self._entries: list[StreamEntry] = []
@@ -52,8 +60,8 @@ class StreamHistory:
         self._replay_batch_cache: dict[tuple[int, int], StreamEntryBatch] = {}
         self.last_event_number = 0  # even if that event is not retained
         self.last_evicted_event_number = 0
-        # The history has all events after the one with this ID. It is "" if no event is gone.
-        self.starts_after_event_id = ""
+        # The history has all events after this one. Its ID is "" if no event is gone.
+        self.starts_after = Position()
         self.on_eviction: Callable[[Item], None] | None = None
         self._eviction_guards: list[Callable[[], int]] = []
 
@@ -119,26 +127,35 @@ class StreamHistory:
         entry = self.find_last_seen_entry(event_id)
         if entry is not None:
             return entry.event_number >= self.last_evicted_event_number
-        return _resolve_heartbeat_id(event_id) == self.starts_after_event_id
+        return find_named_event(event_id).names_same_event(self.starts_after)
+
+    def has_other_origins_before(self, entry: StreamEntry, seconds: float) -> bool:
+        """Return whether an event that was first published at another relay arrived in the `seconds` before `entry`."""
+        start, end = self._index_range_before_entry(entry, seconds)
+        origin = entry.event.aggregator_ids[:1]
+        return any(self._entries[index].event.aggregator_ids[:1] != origin for index in range(start, end))
 
     def _find_named_entry(self, event_id: str) -> StreamEntry | None:
-        """Return the entry with this ID or, for a heartbeat's ID, the entry that it names."""
-        return self.find_entry_by_event_id(event_id) or self.find_entry_by_event_id(_resolve_heartbeat_id(event_id))
+        """Return the entry with this ID or, for a position, the entry that it names."""
+        if (entry := self.find_entry_by_event_id(event_id)) is not None:
+            return entry
+        named = find_named_event(event_id)
+        entry = self.find_entry_by_event_id(named.event_id)
+        return entry if entry is not None and named.names_same_event(get_position_after(entry.event)) else None
 
     def new_heartbeat_id(self, up_to: float = math.inf) -> str:
-        """Create a heartbeat ID that embeds the preceding event's ID, so that a consumer can resume from it anywhere.
-
-        This works at every relay of the stream, because all relays know the event's ID.
+        """Create a unique position, which can be a heartbeat's ID, and from which a consumer can resume at any relay.
 
         The ID names the newest event up to number `up_to`. If there is none, it stands for the start of the history.
         """
-        newest_ids = (
-            entry.event.event_id
+        newest_positions = (
+            get_position_after(entry.event)
             for entry in islice(reversed(self._entries), len(self))
             if entry.event_number <= up_to
             and entry.event.event_type != GAP_EVENT_TYPE  # Other relays may lack the marker.
         )
-        return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, self.starts_after_event_id)}"
+        position = next(newest_positions, self.starts_after)
+        return position._replace(epoch=self.identity.epoch).encode(nonce=uuid4().hex[:12])
 
     def restore_entries(self, entries: Iterable[StreamEntry], last_number: int) -> None:
         """Load a stream's earlier events and its last assigned event number, after a restart or in a worker process.
@@ -150,7 +167,7 @@ class StreamHistory:
         self.last_event_number = max(last_number, self.last_event_number)
         if self.first_event_number > 1:
             # The real ID is not stored. This substitute serves the heartbeats that stand for the start of the history.
-            self.starts_after_event_id = f"before:{self.first_event_number}"
+            self.starts_after = Position(f"before:{self.first_event_number}")
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
         """Append events to the history, and evict the oldest events that exceed its limits.
@@ -242,7 +259,7 @@ class StreamHistory:
             start, end = self._index_range_before_entry(seen_entry, overlap_s)
             after_number = self._entries[start].event_number - 1 if start < end else after_number
         elif event_id is not None and seen_entry is None and away_s is not None:
-            after_number = count_from = self._last_event_number_before_time(self.clock() - away_s - overlap_s)
+            after_number = count_from = self.find_last_event_number_before(self.clock() - away_s - overlap_s)
         if max_events is not None:
             self.evict_entries_over_limits()
             up_to = self._last_event_number_of_page(count_from, max_events, up_to)
@@ -278,7 +295,7 @@ class StreamHistory:
         cutoff = seen_entry.accepted_at - overlap_s
         return bisect_left(self._entries, cutoff, lo=self._first_retained_index, hi=end, key=_get_accepted_at), end
 
-    def _last_event_number_before_time(self, timestamp: float) -> int:
+    def find_last_event_number_before(self, timestamp: float) -> int:
         """Return the number of the last entry accepted before `timestamp`, or 0 if none is retained."""
         start = bisect_left(self._entries, timestamp, lo=self._first_retained_index, key=_get_accepted_at)
         return self._entries[start - 1].event_number if start > self._first_retained_index else 0
@@ -324,7 +341,7 @@ class StreamHistory:
         entry = self._entries[self._first_retained_index]
         self._first_retained_index += 1
         self.last_evicted_event_number = entry.event_number
-        self.starts_after_event_id = entry.event.event_id
+        self.starts_after = get_position_after(entry.event)
         self._replay_batch_cache.clear()
         self.size_bytes -= len(encode_event(entry.event))
         if self.on_eviction is not None:
@@ -332,10 +349,3 @@ class StreamHistory:
         # The ID may already belong to a newer event.
         if self._number_by_event_id.get(entry.event.event_id) == entry.event_number:
             del self._number_by_event_id[entry.event.event_id]
-
-
-def _resolve_heartbeat_id(event_id: str) -> str:
-    """Return the ID of the event that a heartbeat's ID names. Return any other ID unchanged."""
-    if not event_id.startswith(_HEARTBEAT_ID_PREFIX):
-        return event_id
-    return event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2]

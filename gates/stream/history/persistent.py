@@ -13,6 +13,7 @@ leads to another attempt.
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import threading
 import time
@@ -24,11 +25,12 @@ from uuid import uuid4
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND
+from triplewire.broker.wire.positions import Position
 from triplewire.gates.stream.entry import StreamEntry
 
 from .evicted import MIN_REMEMBERED_EVENTS
 from .file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
-from .history import StreamHistory
+from .history import HistoryIdentity, StreamHistory
 
 _log = logging.getLogger("triplewire.gates.stream")
 
@@ -72,7 +74,10 @@ class PersistentHistory(StreamHistory):
         super().__init__(name, config, clock)
         self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
         self.source_id = config.source_id or contents.source_id
+        self.identity = HistoryIdentity(hashlib.sha256(self.source_id.encode()).hexdigest()[:12], 0.0)
         self.restore_entries(contents.entries, contents.last_event_number)
+        if self._file.has_all_events():
+            self.starts_after = Position()  # Heartbeats have used up any earlier numbers.
         self._sync_interval_s = sync_interval_s
         # A snapshot has the contents of a compacted file, and how many bytes of the old file they replace.
         self._pending_rewrite_snapshot: tuple[HistoryContents, int] | None = None

@@ -110,6 +110,7 @@ class ConsumerRegistry:
         json: bool,
         gzip: bool,
         notices: Notices = (),
+        seen_number: int = 0,
     ) -> None:
         """Make a long poll wait for the feed's next batch."""
         polls = self._groups_by_feed_and_endpoint.get((feed, "long-polling"))
@@ -126,6 +127,7 @@ class ConsumerRegistry:
                 wants_gzip=gzip,
                 started_at=started_at,
                 notices=notices,
+                seen_number=seen_number,
             )
         )
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from typing import Final, NamedTuple
-from urllib.parse import quote
 
 from websockets.datastructures import Headers
 from websockets.exceptions import NegotiationError
@@ -17,13 +16,12 @@ from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import ResponseEncoding
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.formats import (
-    SSE_FORMAT,
     WEBSOCKET_BINARY_FORMAT,
     WEBSOCKET_TEXT_FORMAT,
     StreamFormat,
 )
 from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
-from triplewire.gates.stream.responses import add_exposed_headers, build_streaming_response_head, encode_http_chunk
+from triplewire.gates.stream.responses import add_exposed_headers, build_streaming_response_head
 
 # Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
 FORMAT_BY_WEBSOCKET_SUBPROTOCOL: Final[dict[str, StreamFormat]] = {
@@ -52,7 +50,7 @@ def accept_websocket(request: StreamRequest) -> tuple[bytes, StreamFormat]:
         raise MalformedRequest(f"invalid WebSocket handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
         return response.serialize(), FORMAT_BY_WEBSOCKET_SUBPROTOCOL[protocol.subprotocol]
-    wants_native = WEBSOCKET_BINARY_FORMAT.media_type in request.headers.get("accept", "")
+    wants_native = request.names_media_type(WEBSOCKET_BINARY_FORMAT.media_type)
     return response.serialize(), WEBSOCKET_BINARY_FORMAT if wants_native else WEBSOCKET_TEXT_FORMAT
 
 
@@ -69,8 +67,6 @@ def _select_subprotocol(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Su
 REPLAY_OVERLAP_HEADER = "Triplewire-Overlap"
 # Maximum number of seconds between two messages. Absent if the stream may stay idle forever.
 HEARTBEAT_INTERVAL_HEADER = "Triplewire-Sign-Of-Life"
-# URL-encoded `last-seen` value for a new consumer's start position, in case it disconnects before its first event.
-RESUME_POSITION_HEADER = "Triplewire-Position"
 _WEBSOCKET_ENDPOINTS = frozenset({"stream", "priority"})
 
 
@@ -94,7 +90,10 @@ def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
         if target.endpoint not in _WEBSOCKET_ENDPOINTS:
             raise MalformedRequest(f"WebSockets are at /{target.stream_name:.100}/stream and /priority")
         head, wire_format = accept_websocket(request)
-        return DeliveryMode(ResponseEncoding(wire_format, uses_deflate=False, uses_chunked_encoding=False), head)
+        key = ResponseEncoding(
+            wire_format, uses_deflate=False, uses_chunked_encoding=False, has_position_events=request.wants_positions
+        )
+        return DeliveryMode(key, head)
     wire_format = request.requested_wire_format()
     # As in Ztreamy, /stream is compressed for clients that accept deflate.
     wants_deflate = target.endpoint == "compressed" or (
@@ -104,6 +103,7 @@ def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
         wire_format,
         uses_deflate=target.endpoint != "priority" and wants_deflate,
         uses_chunked_encoding=request.supports_chunked,
+        has_position_events=request.wants_positions,
     )
     return DeliveryMode(
         key,
@@ -124,22 +124,3 @@ def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters
         return head
     covered_s = feed.history.seconds_retained_before_event(replay.last_seen_event_id, replay.replay_before_last_seen_s)
     return head if covered_s is None else add_exposed_headers(head, [(REPLAY_OVERLAP_HEADER, f"{covered_s:.3f}")])
-
-
-def build_response_preamble(mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool) -> bytes:
-    """Return the bytes that precede the first event: the response head, with an ID for a new consumer to resume at.
-
-    EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends
-    that ID back when it reconnects. See `StreamFanout` for `unbatched`.
-    """
-    head = build_response_head(mode, feed, replay)
-    if replay.last_seen_event_id is not None:
-        return head
-    position = feed.history.new_heartbeat_id(
-        feed.history.last_event_number if unbatched else feed.last_sent_event_number
-    )
-    head = add_exposed_headers(head, [(RESUME_POSITION_HEADER, quote(position, safe=":"))])
-    if mode.response_encoding.wire_format is not SSE_FORMAT or mode.response_encoding.uses_deflate:
-        return head
-    event = f"id: {position}\n\n".encode()
-    return head + (encode_http_chunk(event) if mode.response_encoding.uses_chunked_encoding else event)

@@ -13,18 +13,19 @@ from typing import TypeAlias
 from urllib.parse import quote
 
 from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.positions import create_history_gap_event
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.fanout.fanout import ResponseEncoding
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
-from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
+from triplewire.gates.stream.formats import SSE_FORMAT, create_position_event
+from triplewire.gates.stream.requests import StreamRequest
 from triplewire.gates.stream.responses import encode_http_chunk
 
 log = logging.getLogger("triplewire.gates.stream")
 
 Notices: TypeAlias = tuple[tuple[str, str], ...]  # header names and values
 
-_HISTORY_GAP_EVENT_TYPE = "Triplewire-History-Gap"
 # Proxies refuse responses with long headers.
 _MAX_HEADER_VALUE_CHARS = 512
 _LOG_PERIOD_S = 60.0
@@ -67,24 +68,36 @@ def build_duplicate_notices(dropped_count: int) -> Notices:
     return (("Triplewire-Duplicates", str(dropped_count)),) if dropped_count else ()
 
 
-def build_gap_notices(feed: Feed, replay: ReplayParameters) -> Notices:
-    """Return the headers for a consumer that may have missed events, or nothing if the history has all of them."""
-    if replay.last_seen_event_id is None or feed.history.has_all_events_after(replay.last_seen_event_id):
-        return ()
-    gap = ("Triplewire-Gap", "true")
-    start = quote(feed.history.starts_after_event_id, safe=":")
-    return (gap, ("Triplewire-History-After", start)) if 0 < len(start) <= _MAX_HEADER_VALUE_CHARS else (gap,)
+def build_history_notices(feed: Feed, *, has_gap: bool) -> Notices:
+    """Return the headers that name the stream's history, and that tell a consumer if it may have missed events."""
+    notices: Notices = (("Triplewire-Epoch", feed.history.identity.epoch),)
+    if has_gap:
+        notices += (("Triplewire-Gap", "true"),)
+        start = quote(feed.history.starts_after.event_id, safe=":")
+        if 0 < len(start) <= _MAX_HEADER_VALUE_CHARS:
+            notices += (("Triplewire-History-After", start),)
+    return notices
 
 
-def encode_gap_event(feed: Feed, encoding: ResponseEncoding) -> bytes:
-    """Encode the event that reports a gap in an uncompressed response. Its ID stands for the start of the history."""
-    event = Item(
-        feed.history.new_heartbeat_id(up_to=0),
-        feed.source_id,
-        "text/plain",
-        b"The replay buffer does not reach back to the last seen event.",
-        event_type=_HISTORY_GAP_EVENT_TYPE,
-    )
+def build_position_notices(position: str) -> Notices:
+    """Return the header with the `last-seen` value from which a consumer can resume, or nothing if that is ""."""
+    return (("Triplewire-Position", quote(position, safe=":")),) if position else ()
+
+
+def encode_opening_event(
+    feed: Feed, request: StreamRequest, encoding: ResponseEncoding, position: str, *, has_gap: bool
+) -> bytes:
+    """Encode the event that repeats the headers about a gap or a start position, for clients that cannot read them."""
+    if not position or encoding.uses_deflate:
+        return b""
+    if has_gap and request.wants_gap_event:
+        return _encode_event(feed, encoding, create_history_gap_event(position, feed.source_id))
+    if encoding.has_position_events or encoding.wire_format is SSE_FORMAT:
+        return _encode_event(feed, encoding, create_position_event(position))
+    return b""
+
+
+def _encode_event(feed: Feed, encoding: ResponseEncoding, event: Item) -> bytes:
     entry = StreamEntry(0, event, feed.history.clock())
     data = encoding.wire_format.encode_batch(StreamEntryBatch(feed.name, (entry,)))
     return encode_http_chunk(data) if encoding.uses_chunked_encoding else data

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from urllib.parse import quote
 
 from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND
+from triplewire.broker.wire.positions import get_position_after
 from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.responses import add_exposed_headers, build_response, gzip_body
 
-from .delivery_mode import RESUME_POSITION_HEADER
-from .notices import Notices
+from .notices import Notices, build_position_notices
 from .protocol import StreamPortConnection
 
 _JSON_MEDIA_TYPE = "application/json"
@@ -30,6 +30,7 @@ class LongPoll:
     wants_gzip: bool
     started_at: float
     notices: Notices = ()
+    seen_number: int = 0  # An earlier poll may have returned events of the next batch.
 
     def on_disconnect(self) -> None:
         """Stop waiting, because the client has disconnected."""
@@ -71,9 +72,7 @@ class LongPollGroup:
 
     def end_all_responses(self) -> None:
         """Send an empty response to all waiting polls."""
-        response_cache: dict[tuple[bool, bool, bool], bytes] = {}
-        for poll in tuple(self._waiting_polls):
-            self._respond_to_poll(poll, StreamEntryBatch(self.feed.name, ()), response_cache)
+        self.expire_old_polls(math.inf)
 
     abort_all_connections = end_all_responses
 
@@ -89,19 +88,28 @@ class LongPollGroup:
         batch = batch if len(entries) == len(batch) else StreamEntryBatch(batch.stream_name, entries)
         response_cache: dict[tuple[bool, bool, bool], bytes] = {}
         for poll in tuple(self._waiting_polls):
-            self._respond_to_poll(poll, batch, response_cache)
+            unseen = batch.slice_after_event_number(poll.seen_number)
+            if len(unseen):
+                self._respond_to_poll(poll, unseen, response_cache if unseen is batch else {})
 
     def _respond_to_poll(
         self, poll: LongPoll, batch: StreamEntryBatch, response_cache: dict[tuple[bool, bool, bool], bytes]
     ) -> None:
         key = (poll.wants_json, poll.wants_gzip, poll.connection.can_keep_alive)
         if key not in response_cache:
-            position = "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_event_number)
+            position = find_position_after_poll(self.feed, batch, poll.seen_number)
             response_cache[key] = build_poll_response(
                 batch, json=poll.wants_json, gzip=poll.wants_gzip, keep_alive=key[2], position=position
             )
         self.remove(poll)
         poll.connection.send_response(add_exposed_headers(response_cache[key], poll.notices))
+
+
+def find_position_after_poll(feed: Feed, batch: StreamEntryBatch, seen_number: int) -> str:
+    """Return the position of a client that has received `batch`, and before it the events up to `seen_number`."""
+    if len(batch):
+        return get_position_after(batch.entries[-1].event, feed.history.identity.epoch).encode()
+    return feed.history.new_heartbeat_id(max(feed.last_sent_event_number, seen_number))
 
 
 def build_poll_response(
@@ -115,7 +123,7 @@ def build_poll_response(
 ) -> bytes:
     """Build the HTTP response that returns a batch of events to a long poll.
 
-    For an empty batch, the caller gives `position`: the `last-seen` ID for the client's next poll, sent as a header.
+    `position` is the `last-seen` value for the client's next poll, sent as a header.
     """
     body = _encode_poll_body(batch, json=json, gzip=gzip)
     headers = [("Cache-Control", "no-store")]
@@ -125,7 +133,7 @@ def build_poll_response(
     response = build_response(
         200, body, media_type, headers, vary=("Accept", "Accept-Encoding"), keep_alive=keep_alive, head_only=head_only
     )
-    return add_exposed_headers(response, [(RESUME_POSITION_HEADER, quote(position, safe=":"))] if position else [])
+    return add_exposed_headers(response, build_position_notices(position))
 
 
 def _encode_poll_body(batch: StreamEntryBatch, *, json: bool, gzip: bool) -> bytes:

@@ -26,6 +26,8 @@ from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authenticator, authenticate
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
+from triplewire.broker.wire.positions import parse_position
+from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE, encode_retry_delay, should_event_source_retry
 from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
@@ -47,11 +49,18 @@ from triplewire.gates.stream.responses import (
 
 from .connections import ConnectionRegistry, bind_sockets
 from .consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
-from .delivery_mode import DeliveryMode, build_response_head, build_response_preamble, choose_delivery_mode
-from .notices import IgnoredParameterReporter, build_duplicate_notices, build_gap_notices, encode_gap_event
-from .polls import build_poll_response
+from .delivery_mode import DeliveryMode, build_response_head, choose_delivery_mode
+from .notices import (
+    IgnoredParameterReporter,
+    build_duplicate_notices,
+    build_history_notices,
+    build_position_notices,
+    encode_opening_event,
+)
+from .polls import build_poll_response, find_position_after_poll
 from .protocol import StreamPortConnection
 from .publishing import PublishHandler, RequestBodyQuotaMeter
+from .resuming import decide_resumption, find_start_position, wait_for_relayed_event
 
 # Returns the filtered view of a feed for a URL's filter parameters.
 FilteredFeedLookup: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
@@ -233,6 +242,11 @@ class StreamServer:
             extra=FAILED_REQUEST_LOG_EXTRA,
         )
         metrics.count_error_response("stream", error.status)
+        if should_event_source_retry(error, request.method, request.headers):
+            headers = [("Cache-Control", "no-store")]
+            return build_response(
+                200, encode_retry_delay(), EVENT_STREAM_MEDIA_TYPE, headers, keep_alive=connection.can_keep_alive
+            )
         return build_error_response(
             error,
             keep_alive=connection.can_keep_alive,
@@ -335,8 +349,8 @@ class StreamServer:
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
             feed = self._feed_for_reading(request, access)
-            replay = request.replay_parameters()
-            notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
+            replay, has_gap = decide_resumption(feed, request.replay_parameters())
+            notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
             return add_exposed_headers(build_response_head(mode, feed, replay), notices)
         client = access.client_id
         address = connection.client_address
@@ -357,9 +371,12 @@ class StreamServer:
 
         The caller must use the feed at once, because a filtered view without consumers can be evicted.
         """
+        stream = self._find_feed(request.parse_stream_and_endpoint())
+        if stream.config.overlay and not stream.is_cut_off_from_relays:
+            await wait_for_relayed_event(stream, request.replay_parameters())
         feed = self._feed_for_reading(request, access)
         if isinstance(feed, FilteredFeed):
-            replay = request.replay_parameters()
+            replay, _ = decide_resumption(feed, request.replay_parameters())
             if is_poll or replay.max_past_events is not None:
                 await feed.complete_replay(replay)
         return feed
@@ -373,19 +390,19 @@ class StreamServer:
         *quota_slots: StreamQuotaReservation,
     ) -> None:
         feed = await self._prepare_feed(request, access, is_poll=False)
-        replay = request.replay_parameters()
+        replay, has_gap = decide_resumption(feed, request.replay_parameters())
         target = request.parse_stream_and_endpoint()
         if connection.is_disconnected:
             raise ClientDisconnected
         self._consumers.check_consumer_limit()
         unbatched = target.endpoint == "priority"
-        gap_notices = build_gap_notices(feed, replay)
-        preamble = add_exposed_headers(
-            build_response_preamble(mode, feed, replay, unbatched=unbatched),
-            self._ignored_parameters.report(request) + gap_notices,
-        )
-        if gap_notices and request.wants_gap_event and not mode.response_encoding.uses_deflate:
-            preamble += encode_gap_event(feed, mode.response_encoding)
+        notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
+        position = ""
+        if has_gap or replay.last_seen_event_id is None:
+            position = find_start_position(feed, replay, unbatched=unbatched)
+        notices += build_position_notices(position)
+        preamble = add_exposed_headers(build_response_head(mode, feed, replay), notices)
+        preamble += encode_opening_event(feed, request, mode.response_encoding, position, has_gap=has_gap)
         mode = mode._replace(response_head=preamble)
         consumer = self._consumers.add_consumer(
             connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
@@ -395,7 +412,8 @@ class StreamServer:
         )
 
     def _handle_long_poll(self, connection: StreamPortConnection, request: StreamRequest, feed: Feed) -> bytes | None:
-        replay = request.replay_parameters()
+        requested = request.replay_parameters()
+        replay, has_gap = decide_resumption(feed, requested)
         batch = feed.history.select_events_to_replay(
             replay.last_seen_event_id,
             replay.max_past_events,
@@ -403,9 +421,12 @@ class StreamServer:
             away_s=replay.last_seen_max_age_s,
             max_events=_MAX_EVENTS_PER_POLL if replay.max_past_events is None else None,
         )
-        notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
+        notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
+        seen_number = 0 if replay.last_seen_event_id is None else feed.history.last_event_number
+        # Ztreamy's clients would repeat the same ID at once, but a client that has sent a position takes the next one.
+        is_gap_urgent = has_gap and (request.wants_gap_event or parse_position(requested.last_seen_event_id or ""))
         json, gzip = request.accepts_json, request.accepts_gzip
-        if len(batch) or request.is_non_blocking_poll or request.method == "HEAD" or self._is_closing:
+        if len(batch) or is_gap_urgent or request.is_non_blocking_poll or request.method == "HEAD" or self._is_closing:
             feed.adjust_consumer_count(1)  # Keep the stream subscribed: the client will poll again soon.
             feed.adjust_consumer_count(-1)
             response = build_poll_response(
@@ -414,12 +435,14 @@ class StreamServer:
                 gzip=gzip,
                 keep_alive=connection.can_keep_alive,
                 head_only=request.method == "HEAD",
-                position="" if len(batch) else feed.history.new_heartbeat_id(feed.last_sent_event_number),
+                position=find_position_after_poll(feed, batch, seen_number),
             )
             return add_exposed_headers(response, notices)
         if connection.is_disconnected:
             raise ClientDisconnected
-        self._consumers.add_long_poll(connection, feed, self.monotonic_time_s(), json=json, gzip=gzip, notices=notices)
+        self._consumers.add_long_poll(
+            connection, feed, self.monotonic_time_s(), json=json, gzip=gzip, notices=notices, seen_number=seen_number
+        )
         return None
 
     async def _list_streams(

@@ -1,14 +1,12 @@
-"""Publishing from inside the broker: retries, and markers for events that a source missed."""
+"""Publishing from inside the broker, with retries."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections.abc import Sequence
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.wire.gap_markers import ANY_PUBLISHER_CHAIN_ID, MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.feed import Feed
 
@@ -16,14 +14,6 @@ log = logging.getLogger("triplewire.gates.stream")
 
 _OVERLOAD_RETRY_S = 0.05
 _STORE_ERROR_RETRY_S = 1.0
-
-
-def create_missed_period_marker(target: Feed, since: float, until: float) -> Item:
-    """Create an event that tells the consumers of `target` that events between two Unix times may be missing."""
-    first = max(1, math.floor(since))
-    return create_gap_marker(
-        MissingEvents(ANY_PUBLISHER_CHAIN_ID, "", first, max(first, math.ceil(until))), target.source_id
-    )
 
 
 async def publish_with_retry(target: Feed, events: Sequence[Item], publisher: str) -> None:

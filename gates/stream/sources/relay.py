@@ -14,7 +14,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+import zlib
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import httpx
@@ -27,12 +29,13 @@ from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.telemetry.losses import LossReport
 from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.broker.wire.event_bodies import validate_event_body
-from triplewire.broker.wire.gap_markers import parse_gap_marker
+from triplewire.broker.wire.gap_markers import MissedPeriodMarkers, parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError
+from triplewire.broker.wire.positions import get_position_after, parse_position
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
-from triplewire.clients.streams.progress import parse_event_timestamp
+from triplewire.clients.streams.progress import is_history_gap_event, parse_event_timestamp
 from triplewire.clients.streams.seen_events import MAX_RELAY_ARRIVAL_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish_url
@@ -41,7 +44,7 @@ from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 
-from .publishing import create_missed_period_marker, publish_with_retry
+from .publishing import publish_with_retry
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -84,6 +87,7 @@ class RemoteStreamSource:
         self._target_feed = target_feed
         self._upstream_url = upstream_url(target_feed.name, target_feed.config)
         self._pending_missed_event_markers: list[Item] = []  # published before the next events
+        self._markers = MissedPeriodMarkers(target_feed.source_id)
         self._last_event_published_at = 0.0  # publication time of the last accepted event
         self._settings = StreamSettings(ca_file=target_feed.config.ca or None, backoff_longest_s=5.0)
         self._token_source = create_token_source(target_feed.config.login, target_feed.config, paths)
@@ -116,7 +120,7 @@ class RemoteStreamSource:
         url = self._upstream_url
         if is_tracker_url(url):  # A tracker may choose a different relay, also after a restart.
             url = _add_url_parameter(url, f"overlap={self._choose_replay_overlap_s():g}")
-        self._position = self._find_position_in_history() or self._position
+        self._position = self._combine_with_history(self._position)
         if self._position is None and self._target_feed.config.store_mode == "copy":
             url = _add_url_parameter(url, _ALL_PAST_EVENTS)  # A copy needs the query's initial results.
         if self._position is not None and self._position.published_at is not None:
@@ -144,13 +148,15 @@ class RemoteStreamSource:
                 await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _copy_events(self, consumer: AsyncStreamConsumer) -> None:
-        async for events in consumer.batches():
+        async for batch in consumer.batches():
             self._record_contact()
             markers = self._pending_missed_event_markers
             self._pending_missed_event_markers = []
+            events = tuple(event for event in batch if not is_history_gap_event(event))
             valid_events = [event for event in events if self._has_valid_event_body(event)]
             await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
-            self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
+            if events:
+                self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
 
     async def _watch(self, consumer: AsyncStreamConsumer) -> None:
         """Save the position and report outages. Return when an outage has ended and no event has arrived yet.
@@ -224,6 +230,23 @@ class RemoteStreamSource:
             return False
         return True
 
+    def _combine_with_history(self, known: LastSeen | None) -> LastSeen | None:
+        """Return the position at which to resume, given the one that was last saved or that the consumer has reached.
+
+        The local history says which events are here, because after a crash the saved position may be older or newer.
+        Only the `known` position names the history of the other server.
+        """
+        local = self._find_position_in_history()
+        if local is None or known is None:
+            return local or known
+        if known.last_event_id == local.last_event_id:
+            return replace(local, position=known.position)
+        position = parse_position(known.position or known.last_event_id)
+        entry = self._target_feed.history.find_entry_by_event_id(local.last_event_id)
+        if position is None or entry is None or known.stream_id not in {None, local.stream_id}:
+            return local
+        return replace(local, position=get_position_after(entry.event, position.epoch).encode())
+
     def _find_position_in_history(self) -> LastSeen | None:
         """Return the IDs of the last two local events, from which to resume reading the remote stream.
 
@@ -241,7 +264,10 @@ class RemoteStreamSource:
         if len(newest) > 1 and _get_upstream_id(newest[1].event) == stream_id:
             previous_id = newest[1].event.event_id
         published_at = _earliest_event_time(last, newest[0].accepted_at)
-        return LastSeen(last.event_id, previous_id, published_at=published_at, stream_id=stream_id)
+        checksums = tuple(zlib.crc32(entry.event.body) for entry in newest)
+        return LastSeen(
+            last.event_id, previous_id, published_at=published_at, stream_id=stream_id, body_checksums=checksums
+        )
 
     def _read_saved_position(self) -> LastSeen | None:
         if self._position_file is None:
@@ -254,9 +280,7 @@ class RemoteStreamSource:
 
     def _save_position(self, consumer: AsyncStreamConsumer) -> None:
         """Update the position, and write it to the file if it has changed. A failed write is repeated next time."""
-        position = self._find_position_in_history() or self._position
-        if position is None and consumer.last_seen is not None:
-            position = LastSeen(consumer.last_seen)  # where the first connection has started
+        position = self._combine_with_history(consumer.position or self._position)
         self._position = position
         if self._position_file is None or position is None or position == self._saved_position:
             return
@@ -296,7 +320,7 @@ class RemoteStreamSource:
         """Create an event that warns consumers that events published since the last accepted one may be missing."""
         # One of several publishers may have been idle for this long at the previous relay.
         since = self._last_event_published_at - (MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0)
-        return create_missed_period_marker(self._target_feed, since, self._target_feed.history.clock())
+        return self._markers.create(since, self._target_feed.history.clock())
 
     def _count_connection(self) -> None:
         self.connection_count += 1

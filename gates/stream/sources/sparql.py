@@ -29,11 +29,12 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.sparql.texts import query_form
+from triplewire.broker.wire.gap_markers import MissedPeriodMarkers
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
-from .publishing import create_missed_period_marker, publish_with_retry
+from .publishing import publish_with_retry
 
 RESULTS_MEDIA_TYPE = "application/sparql-results+json"
 _TURTLE_MEDIA_TYPE = "text/turtle"
@@ -50,6 +51,7 @@ class SparqlSubscriptionSource(InternalSubscription):
         limits = replace(limits, send_queue_messages=sys.maxsize, send_queue_bytes=sys.maxsize, send_s=math.inf)
         super().__init__(target_feed.name, query, scheduler, limits)
         self._target_feed = target_feed
+        self._markers = MissedPeriodMarkers(target_feed.source_id)
         self._last_change_at: float | None = None  # Unix time; None before the first subscription
         form = query_form(query.sparql)
         self._is_graph_query = form is not None and form.returns_triples
@@ -65,7 +67,7 @@ class SparqlSubscriptionSource(InternalSubscription):
         events = [event for notification, text in notifications for event in self._build_events(notification, text)]
         first_notification, _ = notifications[0]
         if not first_notification.sequence and self._last_change_at is not None:
-            events.insert(0, create_missed_period_marker(self._target_feed, self._last_change_at, now))
+            events.insert(0, self._markers.create(self._last_change_at, now))
         self._last_change_at = now
         await publish_with_retry(self._target_feed, events, f"the subscription of {self.name}")
 

@@ -77,6 +77,8 @@ class WorkerFeed(FeedListenersMixin):
         self.heartbeat_interval_s = message.heartbeat_interval_s
         self.history = StreamHistory(message.stream_name, message.config)
         self.history.restore_entries(message.history_entries, message.last_event_number)
+        self.history.identity = message.history_identity
+        self.history.starts_after = message.history_starts_after
         self.last_sent_event_number = message.last_sent_event_number
         self.is_cut_off_from_relays = False
         self.closed = False

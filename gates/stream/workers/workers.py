@@ -358,4 +358,6 @@ def build_stream_opened_message(name: str, feed: Feed) -> StreamOpened:
         last_event_number=last_number,
         heartbeat_interval_s=heartbeat_interval_s,
         source_graphs=feed.source_graphs,
+        history_identity=feed.history.identity,
+        history_starts_after=feed.history.starts_after,
     )

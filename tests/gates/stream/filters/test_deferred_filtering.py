@@ -18,7 +18,7 @@ from triplewire.gates.stream.fanout.fanout import ResponseEncoding, StreamFanout
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.filters.filters import UrlParameterFilter
 from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
-from triplewire.gates.stream.port.notices import build_gap_notices
+from triplewire.gates.stream.port.resuming import decide_resumption
 from triplewire.gates.stream.requests import ReplayParameters
 
 from ..serving import serving
@@ -70,7 +70,7 @@ class Consumer(asyncio.Transport):
         view = self.site.cache.get_feed(self.site.stream, ALARM)
         replay = ReplayParameters(self.last_seen, None)
         self.is_connected, self._reader = True, None
-        self.received += [None] if build_gap_notices(view, replay) else []
+        self.received += [None] if decide_resumption(view, replay).has_gap else []
         self.fanout = StreamFanout(view, StreamGateConfig(), None, sends_events_immediately=self.is_unbatched)
         self.last_seen = self.last_seen or view.history.new_heartbeat_id(self.fanout.last_sent_event_number)
         self.fanout.add_consumer(self, ResponseEncoding(ZTREAMY_WIRE_FORMAT, False, False), replay)

@@ -1,0 +1,32 @@
+"""Temporary refusals of a browser's EventSource, which gives up for good after any status but 200 (HTML, 9.2.3)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.wire.media import names_media_type
+
+EVENT_STREAM_MEDIA_TYPE = "text/event-stream"
+_TEMPORARY_STATUSES = frozenset({429, 502, 503, 504})
+_RETRY_DELAYS_MS = range(2000, 6000)
+
+
+def should_event_source_retry(error: BrokerError, method: str, headers: Mapping[str, str]) -> bool:
+    """Return whether a request seems to come from a browser's EventSource, and may succeed later.
+
+    Browsers send Sec-Fetch-Mode only to secure origins, but always have their traditional User-Agent. An EventSource
+    cannot send Authorization with a token, so such a request comes from a script that can handle a status.
+    """
+    if error.status not in _TEMPORARY_STATUSES or method != "GET":
+        return False
+    if headers.get("authorization", "").lower().startswith("bearer "):
+        return False
+    is_browser = "sec-fetch-mode" in headers or headers.get("user-agent", "").startswith("Mozilla/")
+    return is_browser and names_media_type(headers.get("accept", ""), EVENT_STREAM_MEDIA_TYPE)
+
+
+def encode_retry_delay() -> bytes:
+    """Return a body that makes an EventSource connect again, after a random delay so that not all do so together."""
+    return b"retry: %d\n\n" % random.choice(_RETRY_DELAYS_MS)  # noqa: S311 - jitter
