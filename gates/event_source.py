@@ -17,11 +17,9 @@ def should_event_source_retry(error: BrokerError, method: str, headers: Mapping[
     """Return whether a request seems to come from a browser's EventSource, and may succeed later.
 
     Browsers send Sec-Fetch-Mode only to secure origins, but always have their traditional User-Agent. An EventSource
-    cannot send Authorization with a token, so such a request comes from a script that can handle a status.
+    bypasses the cache, which tells it from a script that calls `fetch` and can handle a status.
     """
-    if error.status not in _TEMPORARY_STATUSES or method != "GET":
-        return False
-    if headers.get("authorization", "").lower().startswith("bearer "):
+    if error.status not in _TEMPORARY_STATUSES or method != "GET" or "no-cache" not in headers.get("cache-control", ""):
         return False
     is_browser = "sec-fetch-mode" in headers or headers.get("user-agent", "").startswith("Mozilla/")
     return is_browser and names_media_type(headers.get("accept", ""), EVENT_STREAM_MEDIA_TYPE)

@@ -193,6 +193,9 @@ _SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that
 STREAM_EVENT_BYTES_ACCEPTED = Counter(
     "triplewire_stream_items_bytes_total", "Stored size of the events that streams have accepted"
 )
+STREAM_EVENTS_UNPARSED = Counter(
+    "triplewire_stream_items_unparsed_total", "Events whose RDF a filter could not parse, once for each process"
+)
 SUBSCRIPTION_MISTAKES = Counter(
     "triplewire_subscription_mistakes_total", "Wrong changes of results that the broker has noticed and corrected"
 )
@@ -229,6 +232,7 @@ ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
     _ACCESS_TOKEN_COUNTERS,
     _SLOW_SUBSCRIBERS,
     STREAM_EVENT_BYTES_ACCEPTED,
+    STREAM_EVENTS_UNPARSED,
     SUBSCRIPTION_MISTAKES,
     _LOSSES,
     _TRACE_SPANS,

@@ -9,7 +9,9 @@ still break a client.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 import pyoxigraph
@@ -26,6 +28,25 @@ _JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
 _N3_MEDIA_TYPE: Final = "text/n3"
 _BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
 _MAX_BODY_NESTING_DEPTH = 100
+
+
+@dataclass(frozen=True, slots=True)
+class _ExactNumber:
+    """A JSON number that would have other digits after a conversion to a float and back."""
+
+    text: str
+
+    def __repr__(self) -> str:
+        return self.text
+
+
+def _parse_number_exactly(text: str) -> float | _ExactNumber:
+    number = float(text)
+    return number if repr(number) == text or math.isinf(number) else _ExactNumber(text)
+
+
+_EXACT_JSON_DECODER: Final = json.JSONDecoder(parse_float=_parse_number_exactly)
+_COMPACT_JSON_ENCODER: Final = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
 
 
 def validate_event_body(event: Item) -> None:
@@ -50,17 +71,40 @@ def parse_json_body(body: bytes) -> Any:
         ItemError: The body is not JSON, is nested too deeply, or has too many tokens.
     """
     value = parse_event_json(body, "body")
-    try:
-        json.dumps(value, allow_nan=False)
-    except ValueError as error:
-        raise ItemError(f"is not JSON: {error}", "body") from error
+    encode_event_json(value, "body")
     return value
+
+
+def encode_event_json(value: Any, location: str) -> str:
+    """Encode a result of `parse_event_json` as one line of ASCII, in which numbers have their original digits.
+
+    Raises:
+        ItemError: The value contains NaN or an infinity. The error names `location`.
+    """
+    try:
+        try:
+            return _COMPACT_JSON_ENCODER.encode(value)
+        except TypeError:
+            return _encode_with_exact_numbers(value)
+    except ValueError as error:
+        raise ItemError(f"is not JSON: {error}", location) from error
+
+
+def _encode_with_exact_numbers(value: Any) -> str:
+    if isinstance(value, _ExactNumber):
+        return value.text
+    if isinstance(value, list):
+        return f"[{','.join(map(_encode_with_exact_numbers, value))}]"
+    if isinstance(value, dict):
+        members = [f"{json.dumps(name)}:{_encode_with_exact_numbers(member)}" for name, member in value.items()]
+        return f"{{{','.join(members)}}}"
+    return _COMPACT_JSON_ENCODER.encode(value)
 
 
 def parse_event_json(data: bytes, location: str) -> Any:
     """Parse untrusted JSON bytes, or raise an `ItemError` that names `location` as the invalid part of the event."""
     try:
-        return parse_untrusted_json(data.decode())
+        return parse_untrusted_json(data.decode(), _EXACT_JSON_DECODER.decode)
     except QueryTooComplex as error:
         raise ItemError(error.description, location) from error
     except UnicodeDecodeError as error:
@@ -77,10 +121,13 @@ def _validate_n3_syntax(body: bytes) -> None:
         raise ItemError(f"is not valid RDF in N3 syntax: {ascii(str(error))[1:-1]:.300}", "body") from error
 
 
-def parse_body_quads(body: bytes, format_: RdfFormat, max_chars: int | None = None) -> tuple[Quad, ...]:
+def parse_body_quads(
+    body: bytes, format_: RdfFormat, max_chars: int | None = None, on_invalid: Callable[[str], None] | None = None
+) -> tuple[Quad, ...]:
     """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply.
 
     The result is also empty if the quads would take more than `max_chars` with their prefixes written out.
+    `on_invalid` is told why a body cannot be parsed.
     """
     try:
         check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)
@@ -94,7 +141,9 @@ def parse_body_quads(body: bytes, format_: RdfFormat, max_chars: int | None = No
                 return ()
             quads.append(quad)
         return tuple(quads)
-    except (BrokerError, ValueError, SyntaxError):  # Oxigraph raises SyntaxError.
+    except (BrokerError, ValueError, SyntaxError) as error:  # Oxigraph raises SyntaxError.
+        if on_invalid is not None:
+            on_invalid(str(error))
         return ()
 
 

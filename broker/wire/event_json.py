@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, NoReturn
 
-from .event_bodies import JSON_MEDIA_TYPE, parse_event_json, parse_json_body
+from .event_bodies import JSON_MEDIA_TYPE, encode_event_json, parse_event_json
 from .event_reader import IncrementalEventReader
 from .items import (
     EVENT_FIELD_BY_HEADER_NAME,
@@ -141,7 +141,7 @@ def _encode_body(event: Item) -> str:
     """Encode an event's body as a JSON value if it is declared as JSON and valid, and otherwise as a JSON string."""
     if bare_media_type(event.syntax) == JSON_MEDIA_TYPE:
         with suppress(ItemError):
-            return json.dumps(parse_json_body(event.body), separators=_COMPACT_JSON_SEPARATORS)
+            return encode_event_json(parse_event_json(event.body, "body"), "body")
     return json.dumps(event.body.decode("utf-8", "replace"))
 
 
@@ -190,10 +190,7 @@ def _decode_body(syntax: str, value: Any) -> bytes:
             raise ItemError("a lone surrogate cannot be encoded as UTF-8", "Body") from error
     if media_type != JSON_MEDIA_TYPE and not media_type.endswith("+json"):
         raise ItemError(f"must be a string if Syntax is {syntax!a:.60}", "Body")
-    try:
-        return json.dumps(value, separators=_COMPACT_JSON_SEPARATORS, allow_nan=False).encode()
-    except ValueError as error:
-        raise ItemError(f"is not JSON: {error}", "Body") from error
+    return encode_event_json(value, "Body").encode()
 
 
 def _check_event_size_limits(event: Item, limits: EventSizeLimits) -> None:

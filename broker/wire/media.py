@@ -86,13 +86,20 @@ def negotiate_response_format(accept: str | None, formats: ResponseFormats) -> R
     best = None
     best_rank = (0.0, 0)
     for index, format_ in enumerate(formats):
-        rank = (_accept_quality_for_format(ranges, format_), -index)
+        rank = (_find_accept_quality(ranges, format_.media_type, format_.media_type_aliases), -index)
         if rank[0] > 0 and (best is None or rank > best_rank):
             best, best_rank = format_, rank
     if best is None:
         offered = ", ".join(format_.media_type for format_ in formats)
         raise NotAcceptable(f"none of the media types in Accept is available for these results; choose from {offered}")
     return best
+
+
+def accepts_media_type(accept: str | None, media_type: str) -> bool:
+    """Return whether an Accept header allows a media type. A missing header allows all."""
+    if accept is None or not accept.strip():
+        return True
+    return _find_accept_quality(_parse_accept(accept), media_type) > 0
 
 
 def names_media_type(accept: str, media_type: str) -> bool:
@@ -123,15 +130,15 @@ def _parse_quality(value: str) -> float:
         return 0.0
 
 
-def _accept_quality_for_format(ranges: list[tuple[str, float]], format_: ResponseFormat) -> float:
-    """Return the quality of the most specific media range that matches a format (RFC 9110, 12.5.1)."""
+def _find_accept_quality(ranges: list[tuple[str, float]], media_type: str, aliases: tuple[str, ...] = ()) -> float:
+    """Return the quality of the most specific media range that matches a media type (RFC 9110, 12.5.1)."""
     specificity = -1
     quality = 0.0
-    major = format_.media_type.partition("/")[0]
+    major = media_type.partition("/")[0]
     for name, range_quality in ranges:
-        if name == format_.media_type:
+        if name == media_type:
             range_specificity = 3
-        elif name in format_.media_type_aliases:
+        elif name in aliases:
             range_specificity = 2
         elif name == f"{major}/*":
             range_specificity = 1

@@ -23,6 +23,7 @@ POSITION_PREFIX: Final = "alive:"
 # The types of two events that a consumer can request. They are in no history, and their IDs are positions.
 HISTORY_GAP_EVENT_TYPE: Final = "Triplewire-History-Gap"
 POSITION_EVENT_TYPE: Final = "Triplewire-Position"
+NOTICE_SOURCE_ID: Final = "triplewire"
 _POSITION_PATTERN: Final = re.compile(r"alive:([0-9a-f]*)\.([0-9a-f]*)(?:\.[0-9a-f]+)?:(.*)", re.DOTALL)
 
 
@@ -66,7 +67,7 @@ def find_named_event(text: str) -> Position:
     return parse_position(text) or Position(text.removeprefix(POSITION_PREFIX).partition(":")[2])
 
 
-def create_history_gap_event(position: str, source_id: str) -> Item:
+def create_history_gap_event(position: str, source_id: str = NOTICE_SOURCE_ID) -> Item:
     """Create the event that tells a consumer that events may be missing before `position`."""
     body = b"The replay buffer does not reach back to the last seen event."
     return Item(position, source_id, "text/plain", body, event_type=HISTORY_GAP_EVENT_TYPE)

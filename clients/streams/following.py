@@ -52,7 +52,7 @@ from triplewire.clients.settings import create_reconnect_backoff
 
 from .connecting import StreamConnector
 from .last_seen import LastSeen, LastSeenPositionFile
-from .progress import ConsumerProgress, is_history_gap_event
+from .progress import ConsumerProgress
 from .seen_events import monotonic_time_s
 from .servers import StreamServerSelector
 from .settings import StreamSettings
@@ -276,16 +276,16 @@ class ConsumerSession:
     def _select_events_to_deliver(self, events: list[Item]) -> EventBatch:
         """Drop duplicates and filtered events from the received ones, and return those to give the application.
 
-        Gaps are reported, and all new events are added to the unprocessed ones.
+        Gaps are reported, and all events are added to the unprocessed ones, because each moves the position.
         """
         new_events: dict[tuple[str, bytes], Item] = {}
         for event in events:
-            key = (event.event_id, event.body)
             if event.command == STREAM_FINISHED_COMMAND:
                 continue
+            self._unprocessed_events.append(event)
             if event.command == HEARTBEAT_COMMAND:
-                new_events[key] = event
                 continue
+            key = (event.event_id, event.body)
             is_duplicate = self._stream_progress.has_processed(event) or key in new_events
             missing = parse_gap_marker(event)
             if missing is not None:
@@ -295,7 +295,6 @@ class ConsumerSession:
                 self._report_missed_events(event)
             if not is_duplicate:
                 new_events[key] = event
-        self._unprocessed_events.extend(new_events.values())
         return tuple(event for event in new_events.values() if self._should_deliver_event(event))
 
     def _mark_all_events_processed(self) -> None:
@@ -305,7 +304,7 @@ class ConsumerSession:
 
     def _should_deliver_event(self, event: Item) -> bool:
         if event.command is not None or parse_gap_marker(event) is not None:
-            return self._hooks.deliver_command_events and event.command != HEARTBEAT_COMMAND
+            return self._hooks.deliver_command_events
         return all(passes(event) for passes in self._hooks.filters)
 
     def _report_missed_events(self, first: Item, missing: MissingEvents | None = None) -> None:
@@ -313,8 +312,7 @@ class ConsumerSession:
             self._hooks.on_gap(Gap(self.last_seen or "", first, missing))
 
     def _record_processed_event(self, event: Item) -> None:
-        self._stream_progress.record_processed_event(event)
-        if event.command != HEARTBEAT_COMMAND and not is_history_gap_event(event):
+        if self._stream_progress.record_processed_event(event):
             self._has_relay_sent_invalid_data = False
 
 

@@ -186,9 +186,9 @@ class ConsumerProgress:
         if last_seen is not None and self._is_gap_reported(reply, last_seen):
             self._expected_stream_id = None
             try:
-                return create_history_gap_event(start or POSITION_PREFIX, "")
+                return create_history_gap_event(start or POSITION_PREFIX)
             except ItemError:
-                return create_history_gap_event(POSITION_PREFIX, "")
+                return create_history_gap_event(POSITION_PREFIX)
         if last_seen is None and start:
             self._last_seen_position = LastSeen(start, relay_url=self._get_relay_url())
         else:
@@ -233,23 +233,28 @@ class ConsumerProgress:
         self._origin_streams_with_possible_gap.discard(origin)
         return not is_duplicate and (first_may_follow_gap or is_outside_overlap)
 
-    def record_processed_event(self, event: Item) -> None:
+    def record_processed_event(self, event: Item) -> bool:
         """Remember an event's ID in order to drop duplicates, and make the event the position to resume after.
 
         Commands and gap markers are remembered, but do not change the position. The ID of a heartbeat is a position.
+        Return whether the event is new, and was published by someone.
         """
         if event.command == HEARTBEAT_COMMAND or is_history_gap_event(event):
             self._move_to(event.event_id)
-            return
+            return False
         if parse_gap_marker(event) is not None:
             # A gap marker is not a position, because another relay may have no gap.
             self._seen_events.add_gap_marker_id(event.event_id)
-            return
+            return False
         position = get_position_after(event, self._epoch)
+        if self.has_processed(event):
+            if self._epoch:
+                self._move_to(position.encode())
+            return False
         checksums = EventChecksums(zlib.crc32(event.body), position.fingerprint)
         self._seen_events.add(event.event_id, _get_origin_stream_id(event), self._delivery_delay_s(event), checksums)
         if event.command is not None:
-            return
+            return True
         previous = self._last_seen_position
         stream_id = _get_stream_id(event)
         # In another order, the previous event can come after events that have not arrived yet.
@@ -265,6 +270,7 @@ class ConsumerProgress:
             position=position.encode() if self._epoch else None,
             body_checksums=(checksums.body, *previous.body_checksums[:1]) if previous else (checksums.body,),
         )
+        return True
 
     def save_position(self) -> None:
         """Write the ID of the last processed event to the state file, if there is one and the ID has changed."""

@@ -18,6 +18,7 @@ from triplewire.broker.errors import BrokerError, Unauthorized
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
+from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE, encode_retry_delay, should_event_source_retry
 from triplewire.gates.quotas import Quotas
 
 from .asgi import RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
@@ -330,5 +331,9 @@ async def _send_error(request: HttpRequest, response: HttpResponse, error: Excep
     reply = log_and_build_error_reply(error, request, request.client_access.client_id or request.client_address)
     if response.has_started:
         request.abort()
+    elif isinstance(error, BrokerError) and should_event_source_retry(
+        error, request.method, request.parsed_head.headers
+    ):
+        await response.send(200, EVENT_STREAM_MEDIA_TYPE, encode_retry_delay(), [("Cache-Control", "no-store")])
     else:
         await response.send(*reply)

@@ -28,8 +28,9 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
-from triplewire.broker.wire.media import bare_media_type
+from triplewire.broker.wire.media import accepts_media_type
 from triplewire.gates.anonymous import refuse_anonymous_remote_access
+from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
 from triplewire.gates.http.asgi import CHUNK_WRITER_EXTENSION, choose_authority, get_extension
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -46,7 +47,6 @@ from .writer import DirectEventWriter, EventWriter
 
 log = logging.getLogger("triplewire.gates.sse")
 
-EVENT_STREAM_MEDIA_TYPE = "text/event-stream"
 METHODS = ("GET", "POST", "OPTIONS")
 _NO_BUFFERING_HEADERS = (
     ("Cache-Control", "no-store"),
@@ -79,8 +79,7 @@ class ServerSentEventsGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allowed_methods=METHODS)
-        accept = request.header("accept") or ""
-        if not any(bare_media_type(part) == EVENT_STREAM_MEDIA_TYPE for part in accept.split(",")):
+        if not accepts_media_type(request.header("accept"), EVENT_STREAM_MEDIA_TYPE):
             raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)

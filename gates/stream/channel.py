@@ -128,6 +128,7 @@ class WorkerStats(NamedTuple):
     slow_consumer_skip_count: int
     active_format_count: int = 0
     consumer_count_by_stream: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
+    unparsed_event_count: int = 0
 
 
 class BytesReceived(NamedTuple):

@@ -15,7 +15,7 @@ from websockets.frames import Frame, Opcode
 
 from triplewire.broker.wire.event_json import encode_event_as_json, encode_events_as_json_lines
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, encode_event
-from triplewire.broker.wire.positions import POSITION_EVENT_TYPE, get_position_after
+from triplewire.broker.wire.positions import NOTICE_SOURCE_ID, POSITION_EVENT_TYPE, get_position_after
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 # Client libraries reject messages over 1 MiB by default. A single larger event is still sent as one message.
@@ -58,7 +58,7 @@ SSE_FORMAT: Final = StreamFormat("text/event-stream", _encode_sse_batch, ignores
 
 def create_position_event(position: str) -> Item:
     """Create the event that tells a consumer its position."""
-    return Item(position, "", "text/plain", event_type=POSITION_EVENT_TYPE)
+    return Item(position, NOTICE_SOURCE_ID, "text/plain", event_type=POSITION_EVENT_TYPE)
 
 
 def add_position_events(batch: StreamEntryBatch, wire_format: StreamFormat, epoch: str) -> StreamEntryBatch:

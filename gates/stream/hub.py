@@ -35,7 +35,7 @@ from triplewire.gates.subscribers.internal_subscription import load_configured_q
 
 from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
 from .source_graphs import QueryGraphLister, add_earlier_source_graphs, find_source_graphs
-from .store_modes import check_store_mode
+from .store_modes import check_store_mode, describe_self_reading_copy
 from .stream import (
     STREAMS_FOLDER,
     Stream,
@@ -68,6 +68,7 @@ class _ManagedStream:
     event_source_task: asyncio.Task[None] | None = None
     store_sink_task: asyncio.Task[None] | None = None
     is_closing: bool = False
+    settings_problem: str = ""
 
     def list_readers(self) -> list[HistoryReader]:
         """Return the readers by which the stream copies other streams' events, and stores its own."""
@@ -235,7 +236,7 @@ class StreamHub:
         """Return "name: reasons" for each stream that cannot persist, fetch or store its events."""
         problems = []
         for name, managed in self._streams_by_name.items():
-            reasons = [managed.stream.history.last_persistence_error]
+            reasons = [managed.stream.history.last_persistence_error, managed.settings_problem]
             if managed.event_source is not None:
                 reasons.append(managed.event_source.last_error)
             if (sink := managed.store_sink) is not None:
@@ -284,6 +285,7 @@ class StreamHub:
             raise
         stream.history.clock_for_max_age = self._deletion_clock.read_s
         managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
+        managed.settings_problem = describe_self_reading_copy(name, config, self._config, self._get_prefixes())
         target: Feed = stream
         if config.store_graph:
             target = managed.store_sink = self._create_store_sink(stream, folder)

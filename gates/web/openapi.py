@@ -23,6 +23,7 @@ from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
 from triplewire.broker.wire.records import UNDO_SUBPATH
+from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
 from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
@@ -32,7 +33,6 @@ from triplewire.gates.sparql.explain import PATTERNS_URL_PATH, REMOVALS_URL_PATH
 from triplewire.gates.sparql.prefixes import PREFIXES_URL_PATH
 from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
 from triplewire.gates.sparql.update import SPARQL_UPDATE
-from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
 
 from .alarm_rules import ALARMS_URL_PATH
 from .file_import import FILE_MEDIA_TYPE, PREVIEW_URL_PATH

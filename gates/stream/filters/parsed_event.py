@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import logging
+import re
 import types
 from collections import Counter
 from collections.abc import Callable, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.media import bare_media_type
+
+from .unparsed_events import UNPARSED_EVENTS
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -28,6 +32,8 @@ RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
         "application/n-quads": RdfFormat.N_QUADS,
     }
 )
+# A media type with one of these words is meant to be RDF, as is `text/ttl`.
+_RDF_SYNTAX_WORD = re.compile(r"\b(rdf|turtle|ttl|n3|tri[gx]|n-?triples|n-?quads|json-?ld)\b")
 # A long prefix can make a body's terms fill any memory. Measuring them takes time, so only large bodies are measured.
 _LARGE_BODY_BYTES = 256 * 1024
 _MAX_EXPANDED_CHARS_PER_BODY_BYTE = 32
@@ -39,6 +45,11 @@ def rdf_format(syntax: str) -> RdfFormat | None:
     Parameters of the media type are ignored.
     """
     return RDF_FORMAT_BY_MEDIA_TYPE.get(syntax.partition(";")[0].strip().lower())
+
+
+def is_rdf_event(event: Item) -> bool:
+    """Return whether an event's Syntax header says that its body is RDF, even in a format that cannot be read."""
+    return rdf_format(event.syntax) is not None or _RDF_SYNTAX_WORD.search(bare_media_type(event.syntax)) is not None
 
 
 def _log_and_pass(reason: str) -> bool:
@@ -88,7 +99,10 @@ class ParsedEvent:
 def _parse_body(event: Item) -> tuple[Quad, ...]:
     format_ = rdf_format(event.syntax)
     if format_ is None:
+        if is_rdf_event(event):
+            UNPARSED_EVENTS.record(event, f"the Syntax {event.syntax:.100} is not supported")
         return ()
-    if len(event.body) <= _LARGE_BODY_BYTES:
-        return parse_body_quads(event.body, format_)
-    return parse_body_quads(event.body, format_, _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body))
+    max_chars = None
+    if len(event.body) > _LARGE_BODY_BYTES:
+        max_chars = _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body)
+    return parse_body_quads(event.body, format_, max_chars, partial(UNPARSED_EVENTS.record, event))

@@ -160,7 +160,8 @@ class StreamPortConnection(asyncio.Protocol):
             raise RequestTooLarge(f"the body is over {self._server.config.body_bytes} bytes (stream.body_bytes)")
         self._incoming_request_body = StreamingBody(self.transport)
         self._queued_requests.append((request, self._incoming_request_body))
-        if request.headers.get("expect", "").lower() == "100-continue" and self._current_request is None:
+        expects_continue = request.headers.get("expect", "").lower() == "100-continue"
+        if expects_continue and request.http_version != "1.0" and self._current_request is None:  # RFC 9110, 15.2
             self.transport.write(CONTINUE_RESPONSE)
         body_timeout_s = math.inf if continuous else self._server.config.body_timeout_s
         self.abort_deadline = self._server.monotonic_time_s() + body_timeout_s
@@ -225,6 +226,8 @@ class StreamPortConnection(asyncio.Protocol):
             url = httptools.parse_url(self._url)
         except httptools.HttpParserInvalidURLError as error:
             raise MalformedRequest("the request's target is not a URL") from error
+        if "host" not in headers and parser.get_http_version() == "1.1":  # RFC 9112, 3.2
+            raise MalformedRequest("an HTTP/1.1 request must have a Host header")
         return StreamRequest(
             method=parser.get_method().decode("latin-1"),
             path=(url.path or b"/").decode("latin-1"),

@@ -30,8 +30,9 @@ from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, EventSizeL
 from triplewire.gates.http.decompression import BodyDecompressor
 from triplewire.gates.stream.accounts import QuotaAccounts
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.parsed_event import is_rdf_event
 from triplewire.gates.stream.requests import StreamingBody, StreamRequest
-from triplewire.gates.stream.sources.event_triples import is_rdf_event, parse_event_triples, run_parser
+from triplewire.gates.stream.sources.event_triples import parse_event_triples, run_parser
 from triplewire.gates.stream.stream import BacklogFull
 
 from .protocol import StreamPortConnection

@@ -192,11 +192,9 @@ class StreamServer:
         """Register a new connection.
 
         Raises:
-            Overloaded: There are too many connections, or the broker is shutting down.
+            Overloaded: There are too many connections.
         """
         self._connections.add(connection)
-        if self._is_closing:
-            raise ShuttingDown("the broker is shutting down")
 
     def unregister_connection(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
@@ -247,12 +245,15 @@ class StreamServer:
             return build_response(
                 200, encode_retry_delay(), EVENT_STREAM_MEDIA_TYPE, headers, keep_alive=connection.can_keep_alive
             )
-        return build_error_response(
+        response = build_error_response(
             error,
             keep_alive=connection.can_keep_alive,
             head_only=request.method == "HEAD",
             publishing=request.path.endswith(_PUBLISH_PATH_SUFFIXES),
         )
+        if request.is_websocket and request.headers.get("sec-websocket-version") != "13":
+            return add_exposed_headers(response, [("Sec-WebSocket-Version", "13")])  # RFC 6455, 4.4
+        return response
 
     async def _route_request(
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
@@ -261,6 +262,9 @@ class StreamServer:
 
         Return None if the response is streamed, or is a long poll that has to wait.
         """
+        # Only the request shows whether the client is an EventSource, so its connection is not refused earlier.
+        if self._is_closing:
+            raise ShuttingDown("the broker is shutting down")
         if connection.quota_reservation is not None:
             await connection.quota_reservation.wait_acquired()
         await self._charge_request_to_quota("", connection.client_address)

@@ -7,7 +7,6 @@ an event twice changes nothing, so a write whose outcome is unknown can be repea
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Callable
 from typing import TypeVar
 from uuid import UUID, uuid5
@@ -19,21 +18,13 @@ from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import Term
 from triplewire.broker.wire.documents import RdfDocument, parse_quads
 from triplewire.broker.wire.items import Item
-from triplewire.broker.wire.media import bare_media_type
 from triplewire.gates.stream.filters.parsed_event import RDF_FORMAT_BY_MEDIA_TYPE, rdf_format
 
 T = TypeVar("T")
 
 _MAX_PARSE_BYTES_ON_EVENT_LOOP = 16 * 1024
-# A media type with one of these words is meant to be RDF, as is `text/ttl`.
-_RDF_SYNTAX_WORD = re.compile(r"\b(rdf|turtle|ttl|n3|tri[gx]|n-?triples|n-?quads|json-?ld)\b")
 # UUID namespace for the IRIs that replace blank nodes (RFC 9562, 5.5).
 _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
-
-
-def is_rdf_event(event: Item) -> bool:
-    """Return whether an event's Syntax header says that its body is RDF, even in a format that cannot be read."""
-    return rdf_format(event.syntax) is not None or _RDF_SYNTAX_WORD.search(bare_media_type(event.syntax)) is not None
 
 
 async def run_parser(parse: Callable[[], T], event: Item) -> T:

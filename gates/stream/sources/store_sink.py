@@ -38,11 +38,12 @@ from triplewire.gates.connectors.inputs.refusals import is_broker_trouble
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishEventsResult
+from triplewire.gates.stream.filters.parsed_event import is_rdf_event
 from triplewire.gates.stream.stream import BacklogFull
 
 from .checkpoint import ReaderCheckpoint
 from .copy_state import CopyState
-from .event_triples import is_rdf_event, parse_event_triples, run_parser, skolemize_by_label, skolemize_by_order
+from .event_triples import parse_event_triples, run_parser, skolemize_by_label, skolemize_by_order
 from .reader import HistoryReader
 from .sparql import FIRST_EVENT_TYPE, REMOVAL_EVENT_TYPE, is_graph_change
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from triplewire.broker.errors import BrokerError, EngineError
+from triplewire.broker.telemetry import metrics
 from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
     AcquireQuotaCall,
@@ -132,6 +133,7 @@ class WorkerProcess:
             case ReleaseQuota():
                 self.quota_ledger.release((message.resource, message.client, message.address))
             case WorkerStats():
+                metrics.STREAM_EVENTS_UNPARSED.inc(message.unparsed_event_count - self.stats.unparsed_event_count)
                 self.stats = message
             case WorkerReady():
                 if not self.ready_future.done():

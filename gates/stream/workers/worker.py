@@ -51,6 +51,7 @@ from triplewire.gates.stream.directory import StreamListRenderer
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.feed import FeedListenersMixin, ListenerSet, PublishEventsResult
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
+from triplewire.gates.stream.filters.unparsed_events import UNPARSED_EVENTS
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.port.connections import bind_socket
 from triplewire.gates.stream.port.server import StreamServer
@@ -275,6 +276,7 @@ class StreamWorker:
                 server.slow_consumer_skip_count,
                 server.active_format_count,
                 consumers_by_stream,
+                UNPARSED_EVENTS.count,
             )
         )
         asyncio.get_running_loop().call_later(_STATS_REPORT_INTERVAL_S, self._send_stats)

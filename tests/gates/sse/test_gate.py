@@ -150,14 +150,16 @@ def test_invalid_subscribe_request_gets_an_http_error(client, method, request_, 
     client.wait_for_health(subscriptions=0, sockets=0)
 
 
-@pytest.mark.parametrize("accept", [None, "*/*", "application/json", "text/html,*/*;q=0.8"])
+def test_request_that_accepts_any_media_type_gets_events(client):
+    with client.http.stream("GET", "/subscribe", params={"query": ALL}, headers={"Accept": "*/*"}) as response:
+        assert response.headers["content-type"].startswith("text/event-stream")
+    client.wait_for_health(subscriptions=0, sockets=0)
+
+
+@pytest.mark.parametrize("accept", ["application/json", "text/html", "*/*, text/event-stream;q=0"])
 def test_request_that_does_not_accept_event_stream_gets_406(client, accept):
     """A client that does not expect a stream would wait forever for its end."""
-    request = client.http.build_request("GET", "/subscribe", params={"query": ALL})
-    del request.headers["accept"]
-    if accept is not None:
-        request.headers["Accept"] = accept
-    response = client.http.send(request)
+    response = client.http.get("/subscribe", params={"query": ALL}, headers={"Accept": accept})
 
     assert response.status_code == 406
     assert "Accept: text/event-stream" in response.json()["error_description"]

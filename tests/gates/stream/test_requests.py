@@ -44,7 +44,7 @@ def test_path_without_valid_endpoint_raises_not_found(path):
     ],
 )
 def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen, limit):
-    assert request(query=query).replay_parameters() == (last_seen, limit, None, None)
+    assert request(query=query).replay_parameters()[:4] == (last_seen, limit, None, None)
 
 
 @pytest.mark.parametrize(
@@ -52,14 +52,14 @@ def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen,
     [("", None), ("0", 0.0), ("10", 10.0), ("2.5", 2.5), ("61", 60.0), ("9" * 9, 60.0)],
 )
 def test_overlap_url_parameter_is_parsed_as_seconds_and_capped_at_60(overlap, seconds):
-    assert request(query=f"last-seen=x&overlap={overlap}").replay_parameters() == ("x", None, seconds, None)
+    assert request(query=f"last-seen=x&overlap={overlap}").replay_parameters()[:4] == ("x", None, seconds, None)
 
 
 @pytest.mark.parametrize(
     ("away", "seconds"), [("", None), ("0", 0.0), ("2.5", 2.5), ("86400", 86400.0), ("9" * 9, 999_999_999.0)]
 )
 def test_away_url_parameter_is_parsed_as_seconds(away, seconds):
-    assert request(query=f"last-seen=x&away={away}").replay_parameters() == ("x", None, None, seconds)
+    assert request(query=f"last-seen=x&away={away}").replay_parameters()[:4] == ("x", None, None, seconds)
 
 
 @pytest.mark.parametrize("name", ["overlap", "away"])

@@ -59,7 +59,7 @@ async def expect(port, received, names):
     [
         ("a1 a2 a3 b1 b2 b3", "a3 b3"),
         ("b1 b2 b3 a1 a2 a3", "b3 a3"),
-        ("b4 a1 a2 a3", "gap b4 a3"),  # b3 has been evicted
+        ("b3 b4 a1 a2 a3", "gap b4 a3"),  # b3 has been evicted
     ],
 )
 async def test_consumer_gets_all_events_of_a_relay_that_has_restarted(new_order, expected):
@@ -68,7 +68,9 @@ async def test_consumer_gets_all_events_of_a_relay_that_has_restarted(new_order,
             received = await stack.enter_async_context(consuming(get_url(old)))
             accept(old, "a1 b1 a2 b2")
             await until(lambda: len(received) == 4)
-        async with serving(gate={"port": old.number}) as new:
+        async with serving(
+            {"overlay": True, "history_items": 4 if "gap" in expected else 100}, gate={"port": old.number}
+        ) as new:
             accept(new, new_order)
             await until(lambda: "a3" in received)
             await expect(new, received, f"a1 b1 a2 b2 {expected}")
@@ -78,7 +80,7 @@ async def test_restarted_consumer_gets_all_events_of_a_restarted_relay(tmp_path)
     async with serving() as old, consuming(get_url(old), state=tmp_path / "seen") as received:
         accept(old, "a1 b1")
         await until(lambda: len(received) == 2)
-    async with serving(gate={"port": old.number}) as new:
+    async with serving({"overlay": True}, gate={"port": old.number}) as new:
         accept(new, "b1 b2 a1 a2")
         async with consuming(get_url(new), state=tmp_path / "seen") as received:
             await until(lambda: "a2" in received)

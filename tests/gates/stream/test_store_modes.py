@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import httpx
 import pytest
 from support.reloading import ReloadableBroker, write_settings
-from support.running import free_port
+from support.running import RunningBroker, free_port
 from support.value_histories import update
 from support.waiting import wait_until
 
@@ -62,6 +62,31 @@ def test_stream_without_removals_gets_no_warning(check, stream):
 def test_copy_that_cannot_be_exact_is_refused(check, streams, setting):
     with pytest.raises(ConfigError, match=rf"streams\.a\.{setting}"):
         check(**streams)
+
+
+@pytest.mark.parametrize(
+    ("query", "warning_count"),
+    [
+        ("CONSTRUCT { ?s <urn:v> ?v } { GRAPH ?g { ?s <urn:v> ?v } }", 1),
+        ("CONSTRUCT { ?s ?p ?v } FROM ex:g { ?s ?p ?v }", 1),
+        ("CONSTRUCT { ?s <urn:w> ?v } { GRAPH ?g { ?s <urn:v> ?v } }", 0),
+        ("CONSTRUCT WHERE { ?s ?p ?v }", 0),
+    ],
+)
+def test_copy_that_its_query_can_match_gets_a_warning(check, query, warning_count):
+    assert len(check(a=CONSTRUCT | COPY | {"query": query})) == warning_count
+
+
+@pytest.mark.slow
+def test_copy_that_its_query_can_match_is_a_problem(tmp_path):
+    write_settings(
+        tmp_path / "broker.toml", {"sparql": {"union_default_graph": True}, "streams": {"a": CONSTRUCT | COPY}}
+    )
+    broker = RunningBroker.start("--config", str(tmp_path / "broker.toml"))
+    try:
+        wait_until(lambda: "streams.a.query" in httpx.get(f"{broker.http}/health", timeout=60).text)
+    finally:
+        broker.stop()
 
 
 @pytest.mark.slow

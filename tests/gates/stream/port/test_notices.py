@@ -8,8 +8,10 @@ import pytest
 from websockets.asyncio.client import connect
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
-from triplewire.broker.wire.items import encode_event
+from triplewire.broker.wire.items import Item, encode_event
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
+from triplewire.gates.stream.filters.parsed_event import ParsedEvent
+from triplewire.gates.stream.filters.unparsed_events import UNPARSED_EVENTS
 
 from ..serving import item, serving
 from ..workers.test_workers import working
@@ -80,3 +82,55 @@ async def test_refusal_of_a_filter_names_the_setting(port):
     refused = await port.request("GET", "/events/stream?triple=?x+*+?x")
     assert (refused.status, await refused.body()) == (503, b"")
     assert "stream.unindexed_filters" in refused.headers["triplewire-error"]
+
+
+async def test_past_events_limit_does_not_apply_to_a_reconnect():
+    async with serving() as port:
+        await port.publish(*"abc")
+        assert await (await port.follow("/events/stream?past-events-limit=1", "Last-Event-ID: a")).ids(1) == ["b"]
+        assert await (await port.follow("/events/stream?past-events-limit=1&last-seen=a")).ids(1) == ["c"]
+
+
+async def test_only_an_event_source_gets_a_retry_delay_instead_of_a_temporary_refusal():
+    browser = ("Accept: text/event-stream", "User-Agent: Mozilla/5.0")
+    async with serving() as port:
+        assert (await port.request("GET", "/other/stream", *browser, "Cache-Control: no-cache")).status == 404
+        port.server.refuse_new_clients()
+        assert (await port.request("GET", "/events/stream", *browser)).status == 503
+        client = await port.request("GET", "/events/stream", *browser, "Cache-Control: no-cache")
+        assert (client.status, (await client.body())[:6]) == (200, b"retry:")
+
+
+async def test_json_numbers_keep_their_digits():
+    body = b'{"a":[12345678901234567.891,21.50,1.5]}'
+    event = b'{"Event-Id":"e","Source-Id":"s","Syntax":"application/json","Body":%b}' % body
+    async with serving() as port:
+        assert await port.post(event, media_type="application/json") == 200
+        assert body in await (await port.follow("/events/stream?last-seen=x", "Accept: Application/X-LDJSON")).text()
+
+
+async def test_events_with_invalid_rdf_are_counted_once():
+    count = UNPARSED_EVENTS.count
+    for syntax in ("text/turtle", "text/turtle", "text/ttl", "text/plain"):
+        assert not ParsedEvent(Item(f"unparsed {syntax}", "s", syntax, b"<a> <b> <c>")).quads
+    assert UNPARSED_EVENTS.count == count + 2
+
+
+@pytest.mark.parametrize(
+    ("head", "expected"),
+    [
+        (b"GET /events/stream HTTP/1.1", b"HTTP/1.1 400"),
+        (b"GET /events/stream HTTP/1.0\r\nExpect: 100-continue", b"HTTP/1.1 200"),
+        (b"GET /events/stream HTTP/1.0\r\nAccept: text/event-stream;q=0", b"application/ztreamy-stream"),
+        (
+            b"GET /events/stream HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+            b"Sec-WebSocket-Version: 8",
+            b"Sec-WebSocket-Version: 13",
+        ),
+    ],
+)
+async def test_unusual_requests_get_the_responses_of_the_standards(head, expected):
+    async with serving() as port:
+        client = await port.connect()
+        client.writer.write(head + b"\r\n\r\n")
+        assert expected in await client.reader.readuntil(b"\r\n\r\n")

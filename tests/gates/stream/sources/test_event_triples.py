@@ -12,7 +12,8 @@ from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.sources.event_triples import is_rdf_event, parse_event_triples, skolemize_by_order
+from triplewire.gates.stream.filters.parsed_event import is_rdf_event
+from triplewire.gates.stream.sources.event_triples import parse_event_triples, skolemize_by_order
 
 BODY = b'<urn:a> <urn:p> [ <urn:q> _:x ] . _:x <urn:q> "_:x" . [] <urn:p> (1 2) .'
 
