@@ -10,7 +10,7 @@ from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import COPYABLE_STREAM_KINDS
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.sparql.texts import query_form
-from triplewire.broker.sparql.tree import Constant, TriplesBlock
+from triplewire.broker.sparql.tree import Constant, PredicatePath, TriplesBlock
 from triplewire.gates.stream.sources.sparql import REMOVAL_EVENT_TYPE
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
@@ -75,10 +75,10 @@ def _list_result_predicates(analysis: QueryAnalysis) -> list[object] | None:
     predicates: list[object] = []
     for block in tree.construct_template.elements:
         assert isinstance(block, TriplesBlock)
-        for _, predicate, _ in block.triple_patterns:
-            if not isinstance(predicate, Constant):
+        for _, path, _ in block.triple_patterns:
+            if not (isinstance(path, PredicatePath) and isinstance(path.predicate, Constant)):
                 return None
-            predicates.append(resolver.resolve_constant(predicate))
+            predicates.append(resolver.resolve_constant(path.predicate))
     return predicates
 
 

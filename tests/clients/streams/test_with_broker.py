@@ -152,7 +152,7 @@ def test_resumed_consumer_reports_gap_only_if_broker_no_longer_has_the_missed_ev
         publisher.publish(*map(item, range(4, 9)))
         assert follow(3) == [item(number).body for number in (6, 7, 8)]
 
-    assert [(gap.last_seen, gap.first.event_id) for gap in gaps] == [(item(3).event_id, item(6).event_id)]
+    assert [(gap.last_seen, gap.first.event_type) for gap in gaps] == [(item(3).event_id, "Triplewire-History-Gap")]
 
 
 def test_unknown_stream_is_refused_for_consumer_and_publisher(broker):
@@ -257,7 +257,7 @@ def test_consumer_reconnects_to_restarted_broker_and_reports_gap(item):
         consumer.close()
 
     assert len(ids(delivered)) == len(set(ids(delivered)))
-    assert [gap.first.event_id for gap in gaps] == [item(7).event_id]
+    assert [gap.first.event_type for gap in gaps] == ["Triplewire-History-Gap"]
 
 
 @pytest.mark.slow

@@ -110,7 +110,7 @@ class LongPoller(Consumer):
 
 
 class Mirror(Consumer):
-    """A mirror whose source is started for each visit, with the history and the position file of the last one."""
+    """A mirror whose source runs only during a visit."""
 
     stream = None
 
@@ -121,7 +121,8 @@ class Mirror(Consumer):
         if self.stream is None:
             self.stream = open_memory_stream(kind="relay", url=self.url, history_items=3)
             self.stream.add_event_listener(self._record_batch)
-        await RemoteStreamSource(self.stream, PathsConfig(), self.state).run()
+            self.source = RemoteStreamSource(self.stream, PathsConfig(), self.state)
+        await self.source.run()
 
     def _record_batch(self, batch):
         for entry in batch.entries:

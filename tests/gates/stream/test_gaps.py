@@ -114,7 +114,7 @@ class World:
         has_restarted = progress.history_number != self.history_number
         has_gap = has_restarted or progress.next_index < buffer_start
         # A filter may have retained more than the stream, and the server cannot tell what would have passed it.
-        is_uncertain = consumer.event_type is not None and not has_restarted and buffer_start > self.history_start
+        is_uncertain = consumer.event_type is not None and buffer_start > self.history_start
         # Only some kinds drop an event that the stream has accepted again after a restart.
         repeated = {event for event in self.list_events(consumer, progress.next_index) if event in progress.seen}
 
@@ -122,7 +122,7 @@ class World:
             return [event for event in dict.fromkeys(events) if event not in repeated]
 
         async with consumer.visit() as received:
-            if has_gap and not is_uncertain:
+            if has_restarted or (has_gap and not is_uncertain):
                 await until(lambda: GAP in received, message=f"{consumer} is not told of its gap")
             if is_last or is_uncertain or repeated or self.rng.random() < 0.3:
                 await self.publish(self.create_event("alarm"))

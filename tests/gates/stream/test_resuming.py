@@ -22,7 +22,7 @@ def get_url(port):
 
 def accept(port, names):
     """Add events to the stream. The first letter of each name is the relay at which it was published."""
-    port.stream.accept_events([item(name, aggregator_ids=(name[0],)) for name in names.split()], "")
+    port.stream.accept_events([item(name, aggregator_ids=(name[0],), timestamp="t") for name in names.split()], "")
 
 
 @contextlib.asynccontextmanager
