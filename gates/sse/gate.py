@@ -28,7 +28,7 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
-from triplewire.broker.wire.media import accepts_media_type
+from triplewire.broker.wire.media import accepts_media_type, names_media_type
 from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
 from triplewire.gates.http.asgi import CHUNK_WRITER_EXTENSION, choose_authority, get_extension
@@ -79,7 +79,11 @@ class ServerSentEventsGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allowed_methods=METHODS)
-        if not accepts_media_type(request.header("accept"), EVENT_STREAM_MEDIA_TYPE):
+        accept = request.header("accept") or ""
+        # A bare request for the path most likely comes from a person, or from a proxy that has dropped Upgrade.
+        is_bare = request.method == "GET" and not request.scope["query_string"]
+        is_accepted = names_media_type if is_bare else accepts_media_type
+        if not is_accepted(accept, EVENT_STREAM_MEDIA_TYPE):
             raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)

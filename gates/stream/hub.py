@@ -35,7 +35,7 @@ from triplewire.gates.subscribers.internal_subscription import load_configured_q
 
 from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
 from .source_graphs import QueryGraphLister, add_earlier_source_graphs, find_source_graphs
-from .store_modes import check_store_mode, describe_self_reading_copy
+from .store_modes import check_store_mode
 from .stream import (
     STREAMS_FOLDER,
     Stream,
@@ -94,12 +94,15 @@ class StreamHub:
         *,
         supervisor: Supervisor | None = None,
         get_prefixes: Callable[[], Mapping[str, str]] | None = None,
+        describe_settings_problem: Callable[[str, StreamConfig, Mapping[str, str]], str] = lambda *_: "",
     ) -> None:
         """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs.
 
-        `get_prefixes` returns the prefixes that are in force, to which a reload can add.
+        `get_prefixes` returns the prefixes that are in force, to which a reload can add. `describe_settings_problem`
+        is given a stream's name, its settings and those prefixes, and returns what /health should report, or "".
         """
         self._get_prefixes = get_prefixes or (lambda: config.sparql.prefixes)
+        self._describe_settings_problem = describe_settings_problem
         self._supervisor = supervisor or Supervisor()
         self._list_query_graphs = list_query_graphs
         self._deletion_clock = deletion_clock or DeletionClock(config.store.confirmed_date)
@@ -285,7 +288,7 @@ class StreamHub:
             raise
         stream.history.clock_for_max_age = self._deletion_clock.read_s
         managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
-        managed.settings_problem = describe_self_reading_copy(name, config, self._config, self._get_prefixes())
+        managed.settings_problem = self._describe_settings_problem(name, config, self._get_prefixes())
         target: Feed = stream
         if config.store_graph:
             target = managed.store_sink = self._create_store_sink(stream, folder)

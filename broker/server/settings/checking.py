@@ -21,10 +21,11 @@ from triplewire.broker.server.parts.configured_queries import check_configured_q
 from triplewire.broker.server.parts.part import Part
 from triplewire.broker.server.parts.section_digests import SectionDigests
 from triplewire.broker.server.parts.table import PARTS
+from triplewire.broker.server.streams.copy_checks import describe_self_reading_copy
 from triplewire.broker.sparql.prologue import is_iri_reference
 from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.gates.stream.filters.configured import build_configured_filter
-from triplewire.gates.stream.store_modes import check_store_mode, describe_self_reading_copy, describe_unset_store_modes
+from triplewire.gates.stream.store_modes import check_store_mode, describe_unset_store_modes
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .login_checks import check_logins, check_permissions
@@ -67,7 +68,7 @@ def check_settings(config: Config) -> CheckedSettings:
         with problems.collect():
             _check_stream(config, name, stream)
             check_store_mode(name, streams)
-            if warning := describe_self_reading_copy(name, stream, config, config.sparql.prefixes):
+            if warning := describe_self_reading_copy(config, name, stream, config.sparql.prefixes):
                 problems.warnings.append(warning)
     permissions = check_permissions(config, problems)
     check_logins(config, problems)

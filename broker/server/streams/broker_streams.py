@@ -24,6 +24,7 @@ from triplewire.gates.stream.hub import StreamHub
 from triplewire.gates.tls import ServerCertificate
 from triplewire.spu.analysis.analysis import analyze_query
 
+from .copy_checks import describe_self_reading_copy
 from .overlay_node import MonitoredRelayNode, StreamPortAddresses
 from .stream_port import EventStreamPort
 
@@ -71,6 +72,7 @@ class BrokerEventStreams:
             partial(list_query_graphs, config),
             deletion_clock,
             supervisor=supervisor,
+            describe_settings_problem=partial(describe_self_reading_copy, config),
             get_prefixes=get_prefixes,
         )
         self._stream_port_server = EventStreamPort(
