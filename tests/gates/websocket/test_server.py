@@ -208,10 +208,17 @@ def test_plain_http_on_the_websocket_port_gets_426_with_an_explanation(broker, m
 
 
 def test_plain_http_at_the_subscribe_path_gets_406_that_mentions_websocket(sparql):
-    response = sparql.http.get("/subscribe", params={"query": ALL})
+    response = sparql.http.get("/subscribe")
 
     assert response.status_code == 406
     assert "WebSocket" in response.json()["error_description"]
+
+
+def test_unknown_websocket_version_is_told_the_supported_one_on_both_ports(broker):
+    headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "8"}
+    for url in (broker.ws.replace("ws", "http", 1), broker.http):
+        response = httpx.get(httpx.URL(url).copy_with(path="/subscribe"), headers=headers, timeout=30)
+        assert (response.status_code, response.headers.get("sec-websocket-version")) == (400, "13")
 
 
 @pytest.mark.parametrize("key", ["", "not base64"])
