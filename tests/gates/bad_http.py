@@ -233,7 +233,7 @@ PROTOCOL = [
         400,
         "an update",
     ),
-    Case("events not accepted", get("/subscribe?query=ASK%7B%7D"), 406, "text/event-stream"),
+    Case("events not accepted", get("/subscribe?query=ASK%7B%7D", "Accept: text/html"), 406, "text/event-stream"),
     Case("events by DELETE", get("/subscribe", method="DELETE"), 405, "DELETE is not allowed"),
 ]
 CASES = [
