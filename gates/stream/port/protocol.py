@@ -226,8 +226,7 @@ class StreamPortConnection(asyncio.Protocol):
             url = httptools.parse_url(self._url)
         except httptools.HttpParserInvalidURLError as error:
             raise MalformedRequest("the request's target is not a URL") from error
-        if "host" not in headers and parser.get_http_version() == "1.1":  # RFC 9112, 3.2
-            raise MalformedRequest("an HTTP/1.1 request must have a Host header")
+        # RFC 9112, 3.2 requires Host in HTTP/1.1, but devices that write their requests by hand omit it.
         return StreamRequest(
             method=parser.get_method().decode("latin-1"),
             path=(url.path or b"/").decode("latin-1"),

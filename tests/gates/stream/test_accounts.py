@@ -87,14 +87,14 @@ ITEM = encode_event(item("x"))
 CLIENT_INPUTS = {
     "silent": b"",
     "garbage": b"nonsense\r\n\r\n",
-    "half": b"POST /events/publish HTTP/1.1\r\nHost: h\r\nContent-Length: 99\r\n\r\nEv",
-    "post": b"POST /events/publish HTTP/1.1\r\nHost: h\r\n%b\r\nContent-Type: %b\r\nContent-Length: %d\r\n\r\n%b"
+    "half": b"POST /events/publish HTTP/1.1\r\nContent-Length: 99\r\n\r\nEv",
+    "post": b"POST /events/publish HTTP/1.1\r\n%b\r\nContent-Type: %b\r\nContent-Length: %d\r\n\r\n%b"
     % (TOKEN.encode(), MEDIA.encode(), len(ITEM), ITEM),
-    "poll": b"GET /events/long-polling HTTP/1.1\r\nHost: h\r\n%b\r\n\r\n" % TOKEN.encode(),
-    "follow": b"GET /events/stream HTTP/1.1\r\nHost: h\r\n%b\r\n\r\n" % TOKEN.encode(),
-    "nothing": b"GET /nothing/stream HTTP/1.1\r\nHost: h\r\n%b\r\n\r\n" % TOKEN.encode(),
-    "no handshake": b"GET /events/stream HTTP/1.1\r\nHost: h\r\n%b\r\n"
-    b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n" % TOKEN.encode(),
+    "poll": b"GET /events/long-polling HTTP/1.1\r\n%b\r\n\r\n" % TOKEN.encode(),
+    "follow": b"GET /events/stream HTTP/1.1\r\n%b\r\n\r\n" % TOKEN.encode(),
+    "nothing": b"GET /nothing/stream HTTP/1.1\r\n%b\r\n\r\n" % TOKEN.encode(),
+    "no handshake": b"GET /events/stream HTTP/1.1\r\n%b\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    % TOKEN.encode(),
 }
 
 
