@@ -11,7 +11,7 @@ A plan of the dataflow brings its own patterns and anchors (`spu/dataflow/anchor
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable, Iterator
+from collections.abc import Collection, Container, Hashable, Iterable, Iterator
 from functools import partial
 from itertools import chain
 from typing import Generic, TypeVar
@@ -166,7 +166,7 @@ class AffectedQueryIndex(Generic[KeyT]):
             )
         )
         if self._queries_by_route:
-            for keys in self._find_by_anchors(change, dataset):
+            for keys in self._find_by_anchors(change, dataset, affected_keys):
                 affected_keys.update(keys)
         if not self._blank_subject_index.is_empty:
             changed_quads = self._blank_subject_index.select_changed_quads(change)
@@ -178,7 +178,10 @@ class AffectedQueryIndex(Generic[KeyT]):
             )
         return affected_keys
 
-    def _find_by_anchors(self, delta: QuadDelta, dataset: DatasetView | None) -> Iterator[dict[KeyT, None]]:
+    def _find_by_anchors(
+        self, delta: QuadDelta, dataset: DatasetView | None, known_keys: Container[KeyT]
+    ) -> Iterator[dict[KeyT, None]]:
+        """Yield the keys whose anchors a write reaches. A route is not followed if it has only `known_keys`."""
         changed_quads = self._route_index.select_changed_quads(delta)
         if dataset is None or delta.is_large:
             for queries in self._route_index.find_keys_matching_quads(changed_quads, len(self._queries_by_route)):
@@ -190,7 +193,8 @@ class AffectedQueryIndex(Generic[KeyT]):
                 quads_by_route.setdefault(queries, []).append(quad)
         walker = RouteWalker(delta, dataset.match_quads, 0, self._neighbors)
         for queries, quads in quads_by_route.items():
-            yield from queries.find_reached(quads, walker)
+            if not all(key in known_keys for keys in queries.keys_by_constant.values() for key in keys):
+                yield from queries.find_reached(quads, walker)
 
     def _find_dependent_on_graph_existence(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
         patterns = (QuadPattern(None, None, None, graph) for graph in graphs)

@@ -188,8 +188,8 @@ def test_join_agrees_with_full_evaluation_when_a_subject_has_too_many_quads_to_c
             "?x a :C . ?y a :C . ?x :p ?y . ?y :q ?z",
             [":n1 :p :n2", *(f":n{n} a :C" for n in range(100))],
             ":n2 :q :c",
-            3,
-            3,
+            4,  # one of them finds the anchor :C, before the plan runs
+            4,
         ),
     ],
     ids=["new subject", "known subject", "wide subject", "two subjects", "large class"],
