@@ -9,6 +9,7 @@ from triplewire.broker.errors import KeysChanged, RequestError, StoreError, Term
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_oxigraph_syntax_error
 from triplewire.broker.sparql.workarounds.evaluation import KEYS_CHANGED_MESSAGE
+from triplewire.broker.wire.xml_output import INEXPRESSIBLE_MESSAGE_START, InexpressibleInXml
 
 from .query import ValidatedQuery
 
@@ -37,6 +38,8 @@ def translate_oxigraph_errors(
     except (RuntimeError, OSError, ValueError) as error:
         if str(error) == KEYS_CHANGED_MESSAGE:
             raise KeysChanged(KEYS_CHANGED_MESSAGE) from error
+        if str(error).startswith(INEXPRESSIBLE_MESSAGE_START):
+            raise InexpressibleInXml(_shorten_message(str(error))) from error
         request_kind = "update" if update else "query"
         # An I/O error is the broker's fault. Any other error is the request's, such as an unknown function or a
         # graph that already exists.

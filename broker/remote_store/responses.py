@@ -31,7 +31,8 @@ from triplewire.broker.wire.media import (
     rdf_format,
 )
 from triplewire.broker.wire.results import decode_term, encode_term, parse_results
-from triplewire.broker.wire.serializers import keep_carriage_returns, write_results
+from triplewire.broker.wire.serializers import write_results, write_triples
+from triplewire.broker.wire.xml_output import InexpressibleInXml
 
 _CHUNK_BYTES = 64 * 1024
 _EMPTY_STORE = pyoxigraph.Store()
@@ -135,6 +136,8 @@ def stream_results_to_sink(
                 sink.write(data)
         else:
             _convert_result_format(body, content_type, form, format_, sink)
+    except InexpressibleInXml:
+        raise
     except (httpx.HTTPError, SyntaxError, OSError, ValueError) as error:
         if body.transport_error is not None:
             transport_error = body.transport_error
@@ -198,9 +201,8 @@ def _convert_result_format(
 ) -> None:
     file: Any = body
     if form.returns_triples:
-        output = keep_carriage_returns(sink, format_.oxigraph_format)
         triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
-        pyoxigraph.serialize(triples, output, format=format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
+        write_triples(triples, sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
         return
     received_format = next(
         (candidate for candidate in RESULTS_FORMATS if _is_media_type(content_type, candidate)),

@@ -1,8 +1,6 @@
 """The workarounds for Oxigraph's serializers.
 
-XML: carriage returns are not escaped, and a parser turns a literal one into a line feed (XML 1.0, 2.11). The
-serializers write none outside the terms, and the byte occurs in no other character of UTF-8, so it can be replaced in
-any chunk of their output.
+XML: see `xml_output`.
 
 CSV: only literals are quoted, so an IRI with a comma becomes two cells.
 """
@@ -11,7 +9,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import chain, islice
 from typing import IO, Protocol, cast
 
@@ -19,6 +17,7 @@ from pyoxigraph import (
     BlankNode,
     Literal,
     NamedNode,
+    Quad,
     QueryBoolean,
     QueryResultsFormat,
     QuerySolutions,
@@ -31,9 +30,11 @@ from pyoxigraph import (
 
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 
+from .xml_output import XmlSink, write_rdf_xml
+
 PREFIXED_FORMATS = (RdfFormat.TURTLE, RdfFormat.TRIG)
 _TRIPLES_FOR_PREFIXES = 1000
-_XML_FORMATS = (QueryResultsFormat.XML, RdfFormat.RDF_XML)
+XML_FORMATS = (QueryResultsFormat.XML, RdfFormat.RDF_XML)
 _CSV_SPECIAL_PATTERN = re.compile(r'[",\r\n]')
 _CSV_CHUNK_CHARS = 8192
 
@@ -42,22 +43,15 @@ class _Sink(Protocol):
     def write(self, data: bytes, /) -> object: ...
 
 
-class _EscapingSink:
-    def __init__(self, sink: IO[bytes]) -> None:
-        self._sink = sink
-
-    def write(self, data: bytes) -> int:
-        self._sink.write(data.replace(b"\r", b"&#13;"))
-        return len(data)
-
-    def flush(self) -> None:
-        self._sink.flush()
-
-
-def keep_carriage_returns(sink: _Sink, format_: QueryResultsFormat | RdfFormat) -> IO[bytes]:
-    """Return the file into which Oxigraph must serialize this format. Oxigraph needs only `write` and `flush`."""
+def write_triples(
+    triples: Iterable[Triple] | Iterable[Quad], sink: _Sink, format_: RdfFormat, prefixes: dict[str, str] | None = None
+) -> None:
+    """Serialize triples into a sink. Raises `InexpressibleInXml`."""
     file = cast("IO[bytes]", sink)
-    return cast("IO[bytes]", _EscapingSink(file)) if format_ in _XML_FORMATS else file
+    if format_ == RdfFormat.RDF_XML:
+        write_rdf_xml(triples, file)
+    else:
+        serialize(triples, file, format_, prefixes=prefixes)
 
 
 def write_results(
@@ -69,10 +63,17 @@ def write_results(
     """Serialize the results of a query into a sink, in a format for the query's form.
 
     Turtle and TriG declare those of `prefixes` that the first triples use.
+
+    Raises:
+        InexpressibleInXml: The format is XML, and cannot express the results.
     """
-    file = keep_carriage_returns(sink, format_)
+    file = cast("IO[bytes]", sink)
     if isinstance(results, QuerySolutions) and format_ == QueryResultsFormat.CSV:
         _write_csv(results, file)
+    elif isinstance(results, QueryTriples) and format_ == RdfFormat.RDF_XML:
+        write_rdf_xml(results, file)
+    elif format_ == QueryResultsFormat.XML:
+        results.serialize(XmlSink(file), format_)  # type: ignore[arg-type]  # it needs only write() and flush()
     elif isinstance(results, QueryTriples) and prefixes and format_ in PREFIXED_FORMATS:
         first_triples = list(islice(results, _TRIPLES_FOR_PREFIXES))
         sample = serialize(first_triples, format=RdfFormat.N_TRIPLES) or b""
@@ -94,7 +95,7 @@ def select_prefixes_for_lines(prefixes: Mapping[str, str], lines: bytes) -> dict
 def convert_tsv_results(tsv: bytes, format_: QueryResultsFormat) -> bytes:
     """Convert a whole document of results from TSV to another format."""
     results = parse_query_results(tsv, format=QueryResultsFormat.TSV)
-    if b"," not in tsv and format_ not in _XML_FORMATS:  # no workaround is needed
+    if b"," not in tsv and format_ not in XML_FORMATS:  # no workaround is needed
         return results.serialize(format=format_) or b""
     document = io.BytesIO()
     write_results(results, document, format_)

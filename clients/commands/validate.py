@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import TypeAlias
 
 import click
-import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Triple
 
 from triplewire.broker.config import Config, build_section
@@ -33,7 +32,7 @@ from triplewire.broker.model.derived_graphs import (
 )
 from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.values.namespaces import SHACL
-from triplewire.broker.wire.serializers import keep_carriage_returns
+from triplewire.broker.wire.serializers import write_triples
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
@@ -140,8 +139,7 @@ def validate(
             _print_results(results_by_source)
         else:
             ordered = sorted(triples, key=str)
-            output = keep_carriage_returns(sys.stdout.buffer, RDF_FORMATS[format_])
-            pyoxigraph.serialize(ordered, output, RDF_FORMATS[format_], prefixes={"sh": SHACL})
+            write_triples(ordered, sys.stdout.buffer, RDF_FORMATS[format_], prefixes={"sh": SHACL})
         sys.stdout.flush()
     except BrokenPipeError:  # the exit code must still tell of violations, as in `triplewire validate | head`
         discard_output()

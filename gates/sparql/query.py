@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import DatasetConfig, LimitsConfig
@@ -33,6 +33,8 @@ from triplewire.broker.wire.media import (
     negotiate_response_format,
 )
 from triplewire.broker.wire.results import encode_rows
+from triplewire.broker.wire.serializers import XML_FORMATS
+from triplewire.broker.wire.xml_output import InexpressibleInXml
 from triplewire.gates.anonymous import refuse_anonymous_remote_access
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation
@@ -157,6 +159,7 @@ class QueryGate:
                 response,
                 query,
                 choose_format=choose_format,
+                may_change_format=not format_names,
                 convert_tsv=convert_tsv,
                 build_headers=build_headers,
             )
@@ -168,14 +171,23 @@ class QueryGate:
         query: Query,
         *,
         choose_format: Callable[[QueryForm], ResponseFormat],
+        may_change_format: bool,
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None,
         build_headers: Callable[[], Iterable[tuple[str, str]]],
     ) -> None:
         started_at = time.perf_counter()
         compress = convert_tsv is None and accepts_gzip(request)
-        results = await await_unless_disconnected(
-            request, self._scheduler.query(query, choose_format, compress=compress)
-        )
+        try:
+            results = await await_unless_disconnected(
+                request, self._scheduler.query(query, choose_format, compress=compress)
+            )
+        except InexpressibleInXml as error:
+            if not may_change_format:
+                raise
+            choose_format = partial(_negotiate_without_xml, request.header("accept"), error.description)
+            results = await await_unless_disconnected(
+                request, self._scheduler.query(query, choose_format, compress=compress)
+            )
         try:
             body: QueryResponseBody = results
             if convert_tsv is not None and results.response_format is TSV_RESULTS_FORMAT:
@@ -255,6 +267,15 @@ async def await_unless_disconnected(request: HttpRequest, query: Coroutine[Any, 
 def _negotiate_result_format(accept: str | None, form: QueryForm) -> ResponseFormat:
     """Return the format that an Accept header selects for a form of query, or raise NotAcceptable."""
     return negotiate_response_format(accept, formats_for_query(form))
+
+
+def _negotiate_without_xml(accept: str | None, cause: str, form: QueryForm) -> ResponseFormat:
+    """Return the best format other than XML, or raise NotAcceptable with the `cause` for which XML has failed."""
+    formats = tuple(format_ for format_ in formats_for_query(form) if format_.oxigraph_format not in XML_FORMATS)
+    try:
+        return negotiate_response_format(accept, formats)
+    except NotAcceptable:
+        raise NotAcceptable(cause) from None
 
 
 def _prefers_json(accept: str | None) -> bool:

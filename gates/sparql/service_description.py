@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import io
 from collections.abc import Iterator
 from urllib.parse import quote
 
-import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import DatasetConfig
@@ -14,6 +14,7 @@ from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
 from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS, bare_media_type, negotiate_response_format
+from triplewire.broker.wire.serializers import write_triples
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
@@ -121,9 +122,7 @@ async def send_service_description(
     languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if accepts_updates else ()))
     if request.client_access.rights.readable_graphs == NO_GRAPHS:
         dataset_config = DatasetConfig()
-    body = pyoxigraph.serialize(
-        build_service_description(request.url, languages, dataset_config),
-        format=format_.oxigraph_format,
-        prefixes=_SERVICE_DESCRIPTION_PREFIXES,
-    )
-    await response.send(200, format_.content_type, body or b"", [("Vary", "Accept")])
+    triples = build_service_description(request.url, languages, dataset_config)
+    body = io.BytesIO()
+    write_triples(triples, body, format_.oxigraph_format, _SERVICE_DESCRIPTION_PREFIXES)
+    await response.send(200, format_.content_type, body.getvalue(), [("Vary", "Accept")])
