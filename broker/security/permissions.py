@@ -293,6 +293,7 @@ class Permissions:
             warnings.append(
                 'anonymous.scopes: without a scope, no graph is public; add scopes = ["query", "subscribe"]'
             )
+        warnings += _describe_writers_that_cannot_read(table)
         return replace(table, warnings=tuple(f"{path}: {text}" for text in warnings))
 
     def _find_entry(self, client_id: str, *, is_provider_token: bool) -> _ClientPermissionEntry | None:
@@ -302,6 +303,25 @@ class Permissions:
         ):
             return entry
         return None
+
+
+def _describe_writers_that_cannot_read(table: _PermissionTable) -> list[str]:
+    """Return a warning for each section that allows updates to delete from a graph that they cannot see."""
+    sections = {"default": table.default_permissions, "anonymous": table.anonymous_permissions or _NO_PERMISSIONS}
+    # A group that a client's section names is judged together with that client's other rights.
+    named_groups = {group for entry in table.entries_by_client_id.values() for group in entry.groups}
+    for name, group in table.permissions_by_group.items():
+        if name not in named_groups:
+            sections[f"groups.{name}"] = group
+    for name, entry in table.entries_by_client_id.items():
+        groups = (table.permissions_by_group[group] for group in entry.groups)
+        sections[f"clients.{name}"] = _merge_permissions([entry.own_permissions, *groups])
+    return [
+        f"{section}.write: this includes graphs that `read` does not. DELETE with WHERE finds nothing there, so an "
+        "update that should replace a value adds a second one. Add the graphs to `read`, or move them to `append`"
+        for section, (scopes, rights) in sections.items()
+        if Scope.UPDATE in scopes and not rights.may_read_all(rights.writable_graphs)
+    ]
 
 
 def _merge_permissions(parts: list[ScopesAndRights]) -> ScopesAndRights:

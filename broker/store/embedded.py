@@ -442,7 +442,11 @@ class EmbeddedStore:
 
 
 def _check_must_change(update: Update, delta: QuadDelta) -> None:
-    if update.must_change and not delta and not delta.displaced:
+    if not update.must_change or delta or delta.displaced:
+        return
+    # A refusal would tell the sender that an unreadable graph has the data.
+    rights = update.rights
+    if rights.may_read_all(rights.appendable_graphs) and rights.may_read_all(rights.writable_graphs):
         raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
 
 

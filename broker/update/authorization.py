@@ -71,6 +71,19 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
     return operation
 
 
+def find_unreadable_delete_targets(operation: Operation, rights: Rights) -> set[str]:
+    """Return the graphs from which an operation should delete matches, and which the client may write but not read."""
+    if not isinstance(operation, ModifyOperation) or not (template := operation.delete_template):
+        return set()
+    names = set()
+    for *_, graph in template.quads if template.variables else ():
+        if isinstance(graph, DefaultGraph):
+            names.add(graph_name_for_rights(operation.with_graph or graph))
+        elif isinstance(graph, NamedNode):
+            names.add(graph.value)
+    return {name for name in names if rights.may_write(name) and not rights.may_read(name)}
+
+
 def silence_hidden_graphs(operation: Operation, rights: Rights) -> Operation:
     """Return an operation of a trusted update so that it does not reveal whether an unreadable graph exists."""
     match operation:
