@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
+from triplewire.broker.sparql.language_tags import find_language_warnings
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
@@ -55,7 +57,8 @@ class QueryExplanation:
         followed: A description of how the query's results are kept up to date.
         touched_by: The patterns of the quads that affect the query, in which `_` matches any term.
         plan: The lines of the query's plan in the dataflow. Empty if the query is fully evaluated.
-        warnings: The reasons for which the cost of an update can grow with the data, although the query has a plan.
+        warnings: The reasons for which the cost of an update can grow with the data, although the query has a plan,
+            and the comparisons of language tags that cannot match.
     """
 
     followed: str
@@ -94,14 +97,25 @@ def explain_query(
     time_suffix = describe_time_dependence(analysis.time_dependence, poll_interval_s)
     if not has_exact_deltas:
         return QueryExplanation(f"full: {NO_EXACT_DELTAS_REASON}{time_suffix}", touched_by)
+    warnings = _list_language_warnings(analysis)
     try:
         planned = plan_query(analysis)
     except UnsupportedQuery as reason:
-        return QueryExplanation(f"full: {reason}{time_suffix}", touched_by)
+        return QueryExplanation(f"full: {reason}{time_suffix}", touched_by, warnings=warnings)
     parameters = ", ".join(map(str, dict.fromkeys(planned.instance.parameter_values)))
     sharing = f"; shared by queries that differ only in {parameters}" if parameters else ""
     followed = f"{describe_plan(planned.plan)}{time_suffix}{sharing}"
-    return QueryExplanation(followed, touched_by, tuple(format_rules(planned)), tuple(find_cost_warnings(planned)))
+    return QueryExplanation(
+        followed, touched_by, tuple(format_rules(planned)), (*warnings, *find_cost_warnings(planned))
+    )
+
+
+def _list_language_warnings(analysis: QueryAnalysis) -> tuple[CostWarning, ...]:
+    try:
+        messages = find_language_warnings(analysis.parse().syntax_tree)
+    except RequestError:  # the planner reports that the query is not understood
+        return ()
+    return tuple(CostWarning(WarningKind.LANGUAGE_CASE, message) for message in messages)
 
 
 def _format_triple_pattern(occurrence: AnalyzedTriplePattern) -> str:

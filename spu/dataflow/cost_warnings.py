@@ -76,6 +76,7 @@ class WarningKind(StrEnum):
     GROUP_AGGREGATE = auto()
     GROUP_COMPARISON = auto()
     OPEN_PATH = auto()
+    LANGUAGE_CASE = auto()  # not a cost, but a comparison that cannot match
     BACKGROUND = auto()  # not from the plan, but from a running subscription
 
 
