@@ -2,7 +2,7 @@
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
 (see `parser`), with the `workarounds` applied, and with the joins in a cheap order (`joins`). Each rewrite
-preserves the meaning that the standard gives the text.
+preserves the meaning that the standard gives the text, except for the extensions in `workarounds.jena`.
 
 The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
 """
@@ -37,6 +37,7 @@ from .workarounds.functions import (
     rewrite_group_concat,
 )
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
+from .workarounds.jena import FUNCTIONS_BY_JENA_IRI, JenaExtensionRewriter
 from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.products import rewrite_product
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
@@ -115,8 +116,8 @@ def translate_query_for_oxigraph(
     """
     options = _Options(defaults, merges_graphs, given)
     shaped = split_into_shape_and_constants(sparql, defaults)
-    if shaped is not None and (casts := set(filter(may_name_cast, shaped[1]))):
-        shaped = shaped[0].keep_constants(shaped[1], casts)
+    if shaped is not None and (functions := set(filter(_may_name_rewritten_function, shaped[1]))):
+        shaped = shaped[0].keep_constants(shaped[1], functions)
     while shaped is not None and (translation := _translate_shape(shaped[0], options, None)):
         shape, constants = shaped
         translated = translate_pattern_constants(translation.patterns, constants) if translation.patterns else constants
@@ -143,6 +144,10 @@ def translate_pattern_for_oxigraph(
         f"ASK {pattern}", Prologue.get_cached(), merges_graphs=merges_graphs, find_figures=find_figures
     )
     return translated.build_text().removeprefix("ASK ")
+
+
+def _may_name_rewritten_function(constant: str) -> bool:
+    return constant in FUNCTIONS_BY_JENA_IRI or may_name_cast(constant)
 
 
 def _read_figures(
@@ -203,7 +208,8 @@ def _rewrite(
     nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
     copier = OperandCopier(rewriter)
     columns = SelectAliasInliner(parsed, rewriter, copier)
-    sums = DateTimeSumRewriter(nodes, copier)
+    extensions = JenaExtensionRewriter(nodes, copier)
+    sums = DateTimeSumRewriter(nodes, copier, extensions.string_sums)
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
     contexts = joins.contexts
     patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
@@ -219,6 +225,7 @@ def _rewrite(
             copier.visit(node)
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)
+            extensions.rewrite(node)
             rewrite_product(node, copier)
             rewrite_cast(node, copier)
             rewrite_regex(node, copier)

@@ -15,6 +15,7 @@ from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Row, VariableValues
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.workarounds.jena import find_concatenated_operands
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
@@ -111,6 +112,8 @@ class CompiledSelect:
 def _is_supported(node: tree.TreeNode, query: tree.Select) -> bool:
     if isinstance(node, tree.FunctionCall):
         return is_cheap_function(node.name) and node.name not in _NONDETERMINISTIC_AGGREGATES
+    if isinstance(node, tree.Expression):
+        return not find_concatenated_operands(node)  # like CONCAT, it is not cheap
     # In Oxigraph the order of a sub-SELECT survives, and applications rely on it.
     return not isinstance(node, tree.Select) or not node.order_by or bool(query.order_by)
 

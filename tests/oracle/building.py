@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from random import Random
 
 PROLOGUE = """PREFIX : <http://example.org/>
+PREFIX afn: <http://jena.apache.org/ARQ/function#>
 PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
 PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>
 """

@@ -82,6 +82,13 @@ _FORMS = {
         *["REPLACE(<string>, <regex>, <replacement>)", "REPLACE(<string>, <regex>, <replacement>, <flags>)"],
         *["REPLACE(<string>, <groups>, <references>)", "TZ(<dateTime>)", "xsd:string(<term>)"],
         *["MD5(<string>)", "SHA1(<string>)", "SHA256(<string>)", "STR(DATATYPE(<term>))"],
+        *["afn:localname(<resource>)", "afn:namespace(<resource>)", "afn:localname(DATATYPE(<term>))"],
+        *[
+            '(<text> + "-" + <string>)',
+            "(STR(<term>) + <text!>)",
+            "(LCASE(<string>) + <term>)",
+            '("#" + (<string> + <string>))',
+        ],
     ],
     "label": [
         *["UCASE(<label>)", "LCASE(<label>)", "CONCAT(<label>, <label>)", "SUBSTR(<label>, <index>, <index>)"],

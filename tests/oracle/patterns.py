@@ -218,8 +218,9 @@ class PatternGenerator:
             column = draw_computation(random, aggregates) if random.random() < 0.4 else (aggregate, kind)
             parts.append(f"({column[0]} AS {self.new_variable(columns, column[1])})")
         grouping = f"GROUP BY {' '.join(keys)}" if keys else ""
-        if random.random() < 0.3:
-            grouping += f" HAVING({draw_computation(random, aggregates, 'boolean')[0]})"
+        if random.random() < 0.4:
+            operands = random.choice([aggregates, columns, aggregates | columns])
+            grouping += f" HAVING({draw_computation(random, operands, 'boolean')[0]})"
         return " ".join(parts), grouping
 
     def _draw_aggregate(self, scope: Scope, keys: Scope) -> tuple[str, str]:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+import re
 import secrets
 from contextlib import closing
+from itertools import islice
+from random import Random
 
 import pytest
 from hypothesis import settings
-from oracle.building import PROLOGUE
+from oracle.building import PROLOGUE, draw_dataset
 from oracle.comparison import TOLERANCES, Comparison
-from oracle.operations import Query
+from oracle.operations import Query, draw_select
 from support.examples import examples
 from support.running import RunningBroker
 
@@ -52,6 +55,21 @@ def test_generated_requests_give_jenas_results(broker, jena):
     if cases >= 1000:  # the generator has not degenerated into requests that prove nothing
         assert counts["undetermined"] < cases / 20
         assert counts["results with rows"] > counts["results"] / 2
+
+
+@pytest.mark.parametrize("form", [r"HAVING[^{}]*\?(integer|decimal)\d", "afn:", r'\+ "-" \+|"#" \+'])
+def test_generated_queries_with_jenas_extensions_give_jenas_results(broker, jena, form):
+    random = Random(0)
+    queries = (draw_select(random) for _ in range(100_000))
+    with closing(Comparison(broker, jena)) as comparison:
+        comparison.load(draw_dataset(random))
+        for query in islice((query for query in queries if re.search(form, query.text)), 40):
+            comparison.query(query)
+            comparison.subscribe(query)
+        for update in ("DELETE WHERE { :sensor0 ?p ?o }", "INSERT { :sensor0 ?p ?o } WHERE { :sensor1 ?p ?o }"):
+            comparison.update(update)
+    assert not comparison.differences, "\n\n".join(comparison.differences)
+    assert comparison.counts["results with rows"] > 20
 
 
 def test_trigger_and_subscription_with_decimal_arithmetic_give_jenas_results(jena, tmp_path):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import date, timedelta
+from random import Random
 
 import pytest
 from support.counting_core import CountingCore
@@ -168,3 +169,20 @@ def test_update_evaluates_no_query_about_other_graphs(text, update):
     core.update(update)
     assert core.store.evaluations <= 1
     core.assert_results_are_current()
+
+
+@pytest.mark.parametrize("order", ["(0 - ?v) ?s", "?v ?s", "DESC(?nowhere) ?s", "?nowhere DESC(?t) ?s"])
+def test_distinct_ranking_by_a_computed_or_unbound_key_is_incremental(order):
+    random = Random(1)
+    readings = [
+        f":o{number} :by :s{number % 5} ; :at {number}" + f" ; :v {random.randrange(20)}" * (number % 4 > 0)
+        for number in range(15)
+    ]
+    stored = set(readings[::2])
+    core = CountingCore(sorted(stored))
+    core.subscribe(f"SELECT DISTINCT ?s {{ ?o :by ?s ; :at ?t OPTIONAL {{ ?o :v ?v }} }} ORDER BY {order} LIMIT 2")
+    for reading in random.choices(readings, k=60):
+        core.update(f"{'DELETE' if reading in stored else 'INSERT'} DATA {{ {reading} }}")
+        stored ^= {reading}
+        assert not core.registry.describe_largest_query_groups(1)[0]["followed"].startswith("full:")
+        core.assert_results_are_current()

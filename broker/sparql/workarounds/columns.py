@@ -60,6 +60,8 @@ class SelectAliasInliner:
     The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with
     aggregates. Call `replace_alias_with_expression` for each expression in the order of `tree.walk`, so that a column
     is complete before it is copied.
+
+    HAVING can use the name of a column too, as in Jena. The standard leaves that variable unbound.
     """
 
     def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copier: OperandCopier) -> None:
@@ -69,6 +71,8 @@ class SelectAliasInliner:
         self._rewriter = rewriter
         # For a variable or a BOUND: the column's name and its definition.
         self._definitions_by_alias_use: dict[Expression, tuple[str, Expression]] = {}
+        # HAVING is evaluated before the columns, so it cannot read a register that a column fills.
+        self._definitions_without_register: set[Expression] = set()
         for node in walk(parsed.syntax_tree, services=False):
             if isinstance(node, Select) and node.is_aggregate:
                 earlier: dict[str, Expression] = {}
@@ -77,6 +81,10 @@ class SelectAliasInliner:
                         self._find_alias_uses(item.expression, earlier)
                         earlier[item.variable] = item.expression
                         self._lengths_by_definition[item.expression] = self._measure_inlined(item.expression)
+                for condition in node.having:
+                    self._find_alias_uses(condition, earlier)
+                    if not condition.variables.isdisjoint(earlier):
+                        self._definitions_without_register.update(earlier.values())
 
     def _measure_inlined(self, definition: Expression) -> int:
         """Return the length of a column before its rewrites, together with the earlier columns that it uses."""
@@ -109,11 +117,12 @@ class SelectAliasInliner:
             or self._lengths_by_definition[definition] > _MAX_INLINED_EXPRESSION_CHARS
         ):
             reason = (
-                f"this column cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
+                f"this expression cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
                 f"SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
             )
             raise syntax_error(self._query_text, expression.start_offset, reason)
-        text = self._copier.repeat_column(definition, expression)
+        may_share = definition not in self._definitions_without_register
+        text = self._copier.repeat_column(definition, expression, may_share_register=may_share)
         if isinstance(expression, FunctionCall):
             # False exactly if evaluating it fails.
             text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"

@@ -49,10 +49,10 @@ class OperandCopier:
         counts = (self._copy_counts[child] for child in expression.children)
         self._copy_counts[expression] = math.inf if forbids_copies(expression) else max(counts, default=1)
 
-    def repeat_column(self, definition: Expression, use: Expression) -> str:
+    def repeat_column(self, definition: Expression, use: Expression, *, may_share_register: bool) -> str:
         """Return a text in brackets that gives a later column, at `use`, the value of an earlier one."""
         text = self._rewriter.text_of(definition)
-        if len(text) <= _MAX_COPIED_COLUMN_CHARS:
+        if len(text) <= _MAX_COPIED_COLUMN_CHARS or not may_share_register:
             self._copy_counts[use] = self._copy_counts[definition]
             return f"( {text} )"
         # Oxigraph computes all columns of one solution in order, so they can share a register.

@@ -11,6 +11,7 @@ from triplewire.broker.wire.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
 from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
+from .jena import JENA_FUNCTIONS
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
     REGEX_FUNCTION,
@@ -27,6 +28,7 @@ from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     **CHOICE_FUNCTIONS,
+    **JENA_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,

@@ -67,10 +67,10 @@ class DateTimeSumRewriter:
     Call `rewrite_if_time_sum` for each expression among `nodes`, operands first, as `tree.walk` yields them.
     """
 
-    def __init__(self, nodes: Iterable[TreeNode], copier: OperandCopier) -> None:
+    def __init__(self, nodes: Iterable[TreeNode], copier: OperandCopier, string_sums: Iterable[Expression]) -> None:
         self._copier = copier
         self._static_types_by_expression: dict[Expression, _StaticType] = {}
-        self._skipped: set[Expression] = set()
+        self._skipped = set(string_sums)
         for node in nodes:
             if _is_sum(node):
                 self._skipped.add(node.operands[0])  # `(a + b) + c` is rewritten as a whole

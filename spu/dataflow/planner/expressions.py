@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatenated_operands
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import LinearTimeExpression, find_now_comparison, to_linear_time_expression
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
@@ -132,6 +133,10 @@ class ExpressionPlanner(TriplePlanner, ABC):
                 return self.aggregate_slots[expression]
         if (test := self._try_convert_to_list_test(expression, fragment, context, depth)) is not None:
             return test
+        if operands := find_concatenated_operands(expression):
+            datatype = self.add_constant(XSD_STRING)
+            strings = [self._convert(operand, fragment, context, depth + 2) for operand in operands]
+            return Call("CONCAT", tuple(Call("STRDT", (string, datatype)) for string in strings))
         is_arithmetic = isinstance(expression, tree.BinaryOperationChain) and expression.operators[0] in "+-*/"
         depth += len(expression.children) - 1 if is_arithmetic else 1
         call = _build_call(expression, [self._convert(part, fragment, context, depth) for part in expression.children])

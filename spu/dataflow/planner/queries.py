@@ -221,11 +221,7 @@ class _QueryPlanner(GroupPlanner):
             self._add_aggregates(solutions, grouping)
             fragment.items += total
             fragment.scope |= total_scope
-            for condition in select.having:
-                self.add_filter(condition, fragment, context)
-        for column in select.columns:
-            if column.expression is not None:
-                self.add_binding(column.variable, column.expression, fragment, context)
+        self._add_columns_and_having(select, fragment, context)
         solutions.source = replace(solutions.source, columns=tuple(columns), grouping=None)
         if self._is_ranking(select):
             self._add_ranking(solutions)
@@ -275,6 +271,21 @@ class _QueryPlanner(GroupPlanner):
                 self.aggregate_slots.update({call: scope[name].slot for call, name in extremes.items()})
                 return [total], key_scope
         return [], {}
+
+    def _add_columns_and_having(self, select: tree.Select, fragment: Fragment, context: Context) -> None:
+        """Plan the computed columns. A condition of HAVING comes before them, unless it names one."""
+        computed_names = {column.variable for column in select.columns if column.expression is not None}
+        on_columns = [condition for condition in select.having if condition.variables & computed_names]
+        for condition in select.having:
+            if condition not in on_columns:
+                self.add_filter(condition, fragment, context)
+        for column in select.columns:
+            if column.expression is not None:
+                self.add_binding(column.variable, column.expression, fragment, context)
+        for condition in on_columns:
+            if condition.exists_patterns:  # the store does not show the columns to those patterns
+                raise UnsupportedQuery("HAVING with both EXISTS and the name of a column")
+            self.add_filter(condition, fragment, context)
 
     def _add_aggregates(self, solutions: _Solutions, grouping: Grouping) -> None:
         fragment, context = solutions.fragment, solutions.context
@@ -347,27 +358,36 @@ class _QueryPlanner(GroupPlanner):
     def _add_ranking(self, solutions: _Solutions) -> None:
         fragment, select, columns = solutions.fragment, solutions.source.select, solutions.source.columns
         window, sort_keys = _find_window(solutions), [key.expression for key in select.order_by]
-        if window.is_distinct and not all(key.is_function_of(columns) for key in sort_keys):
-            sort_keys = self._group_by_columns(solutions)
+        never_bound = {name for key in sort_keys for name in key.variables if name not in fragment.scope}
+        hidden_keys = [key for key in select.order_by if not key.expression.is_function_of({*columns, *never_bound})]
+        if window.is_distinct and hidden_keys:
+            sort_keys = self._group_by_columns(solutions, hidden_keys)
         sort_slots = [self.plan_value(key, fragment, solutions.context).slot for key in sort_keys]
         rule = self._create_rule(fragment, [*map(fragment.get_slot, columns), *sort_slots])
         self._add_row_stage(RankingStage(rule, window), solutions, _estimate_row_count(window))
 
-    def _group_by_columns(self, solutions: _Solutions) -> list[tree.Expression]:
+    def _group_by_columns(self, solutions: _Solutions, hidden_keys: Sequence[tree.SortKey]) -> list[tree.Expression]:
         """Plan DISTINCT with a sort key that is not a column, by grouping. Return the sort keys to use instead.
 
         In `SELECT DISTINCT ?s {...} ORDER BY DESC(?t) LIMIT 5`, each ?s has the position of its first solution. So the
         query is planned like `GROUP BY ?s ORDER BY DESC(MAX(?t))`.
+
+        If one solution has no value for the key, neither has the aggregate. That is right in ascending order, where
+        such a solution comes first. In descending order, the key must be certain to have a value.
         """
         select, columns = solutions.source.select, solutions.source.columns
-        hidden_key, *other_keys = [key for key in select.order_by if not key.expression.is_function_of(columns)]
-        variable = hidden_key.expression
-        binding = solutions.fragment.scope.get(variable.name) if isinstance(variable, tree.Variable) else None
+        hidden_key, *other_keys = hidden_keys
+        value = hidden_key.expression
+        binding = solutions.fragment.scope.get(value.name) if isinstance(value, tree.Variable) else None
+        if hidden_key.descending:
+            has_extreme = binding is not None and binding.is_certain
+        else:
+            has_extreme = value.is_function_of(value.variables)
         has_plain_columns = not select.is_aggregate and not any(column.expression for column in select.columns)
-        if other_keys or not has_plain_columns or binding is None or not binding.is_certain:
+        if other_keys or not has_plain_columns or not has_extreme:
             feature = "LIMIT" if select.has_limit_or_offset else self._arbitrary_choice
             raise UnsupportedQuery(f"DISTINCT with {feature}, and sort keys that are not among the columns")
-        call = tree.FunctionCall("MAX" if hidden_key.descending else "MIN", (variable,))
+        call = tree.FunctionCall("MAX" if hidden_key.descending else "MIN", (value,))
         self._add_aggregates(solutions, Grouping([(name, None) for name in columns], [call]))
         return [call if key is hidden_key else key.expression for key in select.order_by]
 

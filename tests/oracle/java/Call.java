@@ -3,6 +3,7 @@ import java.util.function.Function;
 import org.apache.jena.datatypes.xsd.XSDDatatype;
 import org.apache.jena.sparql.engine.binding.Binding;
 import org.apache.jena.sparql.expr.*;
+import org.apache.jena.sparql.expr.nodevalue.NodeValueOps;
 import org.apache.jena.sparql.function.FunctionEnv;
 
 /** Call of a function or an operator with the values of its arguments, on its way through a list of rules to Jena. */
@@ -46,6 +47,10 @@ record Call(ExprFunction function, List<NodeValue> arguments, List<Rule> rules, 
         if (!rules.isEmpty()) {
             var rest = new Call(function, arguments, rules.subList(1, rules.size()), environment);
             return rules.get(0).evaluate().apply(rest);
+        }
+        // The driver's strict mode turns off Jena's own `+` for strings.
+        if (function instanceof E_Add && first().isString() && last().isString()) {
+            return NodeValueOps.additionNV(first(), last());
         }
         Expr call;
         if (function instanceof ExprFunction1 unary) call = unary.copy(first());

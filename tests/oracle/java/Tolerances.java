@@ -210,6 +210,9 @@ final class Tolerances {
         }
         boolean isTemporal = call.first().hasDateTime() || call.first().isDuration();
         if (!isTemporal || !call.is("+", "-") || call.arguments().size() != 2) return call.proceed();
+        if (call.is("+") && call.first().isDuration() && call.last().hasDateTime()) {
+            return addTimes(call.with(0, call.last()).with(1, call.first()));
+        }
         if (call.first().isTime() && call.last().isYearMonthDuration()) throw new ExprEvalException("no months");
         if (call.last().hasDateTime() && call.first().isTime() != call.last().isTime()) {
             throw new ExprEvalException("a time of day and a date have no difference");

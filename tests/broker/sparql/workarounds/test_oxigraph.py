@@ -55,7 +55,7 @@ FAULTS = [
     ("regex", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
 ]
 TESTED_SEPARATELY = {"long_lists", "sorting", "time_arithmetic"}
-HELPER_MODULES = {"choices", "copies", "evaluation", "patterns", "registers"}
+HELPER_MODULES = {"choices", "jena", "copies", "evaluation", "patterns", "registers"}
 
 
 @pytest.fixture
