@@ -53,6 +53,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.update.combined import select_elements
 from triplewire.broker.update.derived import compute_removal_delta
+from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
@@ -185,7 +186,9 @@ class EmbeddedStore:
             return self._apply_elements(update, update.elements, before_write)
         delta = self._planning.compute_delta(self.derivers.view_asserted_quads(), update)
         delta = self.derivers.add_consequences(delta, update.rights)
-        _check_must_change(update, delta)
+        if update.must_change and not delta:
+            _, effects = self._planning.plan_with_effects(self.derivers.view_asserted_quads(), update)
+            _refuse_unchanged(effects, update.rights)
         self._write_delta(delta, before_write, update)
         return delta
 
@@ -203,7 +206,8 @@ class EmbeddedStore:
         readings = PlannedReadings(elements, plan.effects, delta, self.derivers.view_asserted_quads)
         if elements.is_trial and elements.is_batch:
             raise WriteDeferred(self.input_order.propose_cuts(readings))
-        _check_must_change(update, delta)
+        if update.must_change and not delta and not delta.displaced:
+            _refuse_unchanged(plan.effects, rights)
         if elements.is_trial or (elements.must_match and ElementOutcome.UNMATCHED in plan.outcomes):
             self.derivers.check_violations(delta, rights)
             delta = self.derivers.add_consequences(QuadDelta(frozenset(), frozenset()), rights).with_elements(
@@ -441,12 +445,10 @@ class EmbeddedStore:
         self.dataset.close()
 
 
-def _check_must_change(update: Update, delta: QuadDelta) -> None:
-    if not update.must_change or delta or delta.displaced:
-        return
-    # A refusal would tell the sender that an unreadable graph has the data.
-    rights = update.rights
-    if rights.may_read_all(rights.appendable_graphs) and rights.may_read_all(rights.writable_graphs):
+def _refuse_unchanged(effects: Iterable[Effect], rights: Rights) -> None:
+    """Refuse an update that changes nothing, unless that would reveal what an unreadable graph contains."""
+    graphs = {quad.graph_name for effect in effects for quad in effect.deleted | effect.inserted}
+    if all(rights.may_read(graph_name_for_rights(graph)) for graph in graphs):
         raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
 
 

@@ -66,16 +66,17 @@ class UpdatePlanning:
     def plan_elements(self, store: pyoxigraph.Store, update: Update) -> ElementPlan:
         """Return the change that the update of an input asks for, with the outcome of each element."""
         has_before = update.elements is not None and update.elements.before is not None
-        plan = self._plan_replacement if has_before else self._plan_with_effects
+        plan = self._plan_replacement if has_before else self.plan_with_effects
         return plan_elements(update, partial(plan, store), store)
 
     def _plan_replacement(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
         """Plan the update of a feed whose `before` deletes what the previous document has inserted."""
-        delta, effects = self._plan_with_effects(store, update)
+        delta, effects = self.plan_with_effects(store, update)
         return keep_unchanged_blank_nodes(store, delta, update.planning_rights, self._pause), effects
 
-    def _plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
-        plan = partial(self._plan_with_effects, store)
+    def plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+        """Return the change that an update asks for, and the effect of each of its operations."""
+        plan = partial(self.plan_with_effects, store)
         if (result := plan_snapshot(store, update, plan, self._prepared_planner)) is not None:
             return result
         if (result := plan_in_pieces(store, update, self._prepared_planner)) is not None:

@@ -41,3 +41,13 @@ def test_must_change_does_not_reveal_an_unreadable_triple(memory):
         memory.apply_update(Update(text, rights=WRITER, must_change=True))
     with pytest.raises(Conflict):
         memory.apply_update(Update(text, rights=READER_AND_WRITER, must_change=True))
+
+
+@pytest.mark.parametrize(
+    "text", ["INSERT DATA { <urn:s> <urn:v> 1 }", "INSERT { ?s <urn:v> 2 } WHERE { ?s <urn:none> [] }"]
+)
+def test_must_change_still_refuses_if_the_unreadable_graph_is_another_one(memory, text):
+    rights = Rights(DEFAULT_ONLY, frozenset({"urn:audit"}), DEFAULT_ONLY)
+    memory.apply_update(Update("INSERT DATA { <urn:s> <urn:v> 1 }"))
+    with pytest.raises(Conflict):
+        memory.apply_update(Update(text, rights=rights, must_change=True))
