@@ -165,11 +165,12 @@ def test_operation_outside_token_scope_gets_403(broker, client, operation):
     if method in {"PUT", "POST"} and "data" not in request:
         request = request | {"content": ""}
         headers["Content-Type"] = "text/turtle"
-    response = broker.http.request(method, path, headers=headers, **request)
-    if operation in ALLOWED_OPERATIONS[client]:
-        assert response.status_code not in {401, 403}, response.text
-    else:
-        assert assert_refused(response, 403, "insufficient_scope") == 'Bearer error="insufficient_scope"'
+    with broker.http.stream(method, path, headers=headers, **request) as response:  # a subscription has no end
+        if operation in ALLOWED_OPERATIONS[client]:
+            assert response.status_code not in {401, 403}, response.read()
+        else:
+            response.read()
+            assert assert_refused(response, 403, "insufficient_scope") == 'Bearer error="insufficient_scope"'
 
 
 def test_client_sees_only_readable_graphs(filled_broker):

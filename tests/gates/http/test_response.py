@@ -49,7 +49,7 @@ def test_preflight_allows_any_origin_method_and_header(sparql, path, origin):
         ("GET", "/query?query=SELECT", 400),
         ("GET", "/rdf-graph-store?graph=urn:none", 404),
         ("GET", "/update", 405),
-        ("GET", "/subscribe?query=ASK%20%7B%7D", 406),
+        ("GET", "/subscribe", 406),
         ("POST", "/update", 415),
         ("POST", "/rdf-graph-store", 415),
         ("GET", "/health", 200),
