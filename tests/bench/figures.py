@@ -23,6 +23,7 @@ BENCHMARKS = {
     "tutorial": ("test_tutorial_reading.py", "", {}),
     "site": ("test_site.py", "", {}),
     "reload": ("test_reload.py", "", {}),
+    "many-rules": ("test_many_rules.py", "", {}),
     "latency": ("test_round_trip.py", "latency and 0", {}),
     "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),
     "networks": ("test_client_networks.py", "round_trips or silent", {}),
