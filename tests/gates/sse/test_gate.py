@@ -282,3 +282,13 @@ def test_resuming_with_last_event_id_closes_the_old_stream_and_continues_its_sub
             with pytest.raises(httpx.TransportError):
                 list(old)
             sparql.wait_for_health(subscriptions=1, sockets=1)
+
+
+def test_only_an_event_source_gets_a_retry_delay_instead_of_a_temporary_refusal(broker_with):
+    browser = EVENTS | {"User-Agent": "Mozilla/5.0", "Cache-Control": "no-cache"}
+    with Sparql(broker_with("limits.subscriptions=1").http) as sparql, EventStream(sparql.http, ALL) as stream:
+        stream.next_event()
+        assert sparql.http.get("/subscribe", params={"query": ALL}, headers=EVENTS).status_code in {429, 503}
+        response = sparql.http.get("/subscribe", params={"query": ALL}, headers=browser)
+        assert response.status_code == 200
+        assert re.fullmatch(r"retry: \d+\n\n", response.text)
