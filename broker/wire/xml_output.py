@@ -112,7 +112,8 @@ class XmlSink:
 
 def _adapt_to_xml(term: Any) -> Any:
     if isinstance(term, BlankNode):
-        return BlankNode(f"b{term.value}")
+        # A label that starts with a letter is an XML name already, and stays the same as in the other formats.
+        return term if term.value[0].isascii() and term.value[0].isalpha() else BlankNode(f"_{term.value}")
     if isinstance(term, Triple):
         predicate = _TYPE_PLACEHOLDER if term.predicate == _RDF_TYPE else term.predicate
         return Triple(_adapt_to_xml(term.subject), predicate, _adapt_to_xml(term.object))
