@@ -99,6 +99,7 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_streams",
         "triplewire_stream_loops_total",
         "triplewire_stream_items_kept",
+        "triplewire_stream_items_unparsed_total",
         "triplewire_input_messages_set_aside",
         "triplewire_input_silence_seconds",
         "triplewire_inference_rules",

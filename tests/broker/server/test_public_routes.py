@@ -44,6 +44,7 @@ query = "SELECT * { GRAPH <urn:public> { ?s ?p ?o } }"
 DATA = "INSERT DATA { GRAPH <urn:public> { <urn:s> <urn:p> 1 } GRAPH <urn:hidden> { <urn:hidden> <urn:p> 2 } }"
 EVERYTHING = "SELECT * { GRAPH ?g { ?s ?p ?o } }"
 METHODS = ("GET", "POST", "PUT", "DELETE")
+NO_EVENTS = {"Accept": "*/*, text/event-stream;q=0"}  # the response to a subscription would have no end
 # Open also without [anonymous]: the web interface's files, the status, and the paths at which one logs in.
 OPEN_PATHS = re.compile(
     r"/|/health|/triplewire\.js|/assets/.*|/\.well-known/.*|/oauth/(register|token|revoke|jwks|address|session/.*)"
@@ -80,7 +81,7 @@ async def test_only_the_listed_paths_admit_callers_without_a_token(tmp_path, rou
     source = SettingsSource(tmp_path / "broker.toml", overrides)
     async with (
         serve_broker(source.load(), source=source) as broker,
-        httpx.AsyncClient(base_url=f"http://{broker.addresses.http}") as http,
+        httpx.AsyncClient(base_url=f"http://{broker.addresses.http}", headers=NO_EVENTS) as http,
     ):
         owner = {"Authorization": f"Bearer {OwnerFile.read(tmp_path / 'data').key}"}
         (await http.post("/update", data={"update": DATA}, headers=owner)).raise_for_status()
