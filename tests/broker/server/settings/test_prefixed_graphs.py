@@ -91,7 +91,7 @@ def test_broker_warns_when_a_graph_with_the_unexpanded_name_appears(reloadable):
 @pytest.mark.slow
 def test_reload_applies_a_new_prefix_to_the_permissions(tmp_path):
     permissions = """
-        clients.admin = { scopes = ["admin", "update"], write = ["*"] }
+        clients.admin = { scopes = ["admin", "update"], read = ["*"], write = ["*"] }
         clients.ann = { scopes = ["query"], read = ["ex:site"] }"""
     settings = tmp_path / "broker.toml"
     settings.write_text("")
