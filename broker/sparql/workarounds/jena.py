@@ -44,13 +44,7 @@ _NAME_START_PATTERN = f"[{NAME_START_CHARACTERS}]"
 
 def find_concatenated_operands(expression: Expression) -> list[Expression]:
     """Return the operands of a sum of strings, however they are bracketed. For other expressions, return none."""
-    if not _is_addition(expression):
-        return []
-    operands = _list_summands(expression)
-    # The W3C's test `plus-2-corrected` requires that `STR(?a) + STR(?b)` has no value.
-    if all(isinstance(operand, FunctionCall) and operand.name == "STR" for operand in operands):
-        return []
-    return operands if any(map(_is_string, operands)) else []
+    return _list_summands(expression) if _is_addition(expression) and _is_string(expression) else []
 
 
 class JenaExtensionRewriter:
@@ -88,22 +82,45 @@ def _is_addition(expression: TreeNode) -> TypeGuard[BinaryOperationChain]:
 
 
 def _list_summands(expression: Expression) -> list[Expression]:
-    if not _is_addition(expression):
-        return [expression]
-    return [summand for operand in expression.operands for summand in _list_summands(operand)]
+    summands, pending = [], [expression]
+    while pending:
+        part = pending.pop()
+        if _is_addition(part):
+            pending.extend(reversed(part.operands))
+        else:
+            summands.append(part)
+    return summands
+
+
+def _list_value_sources(expression: Expression) -> Sequence[Expression]:
+    """Return the summands of a sum, or the arguments of a function that returns one of them."""
+    match expression:
+        case FunctionCall("IF", [_, *choices]) | FunctionCall("COALESCE" | "MIN" | "MAX" | "SAMPLE", [*choices]):
+            return choices
+    return _list_summands(expression) if _is_addition(expression) else ()
 
 
 def _is_string(expression: Expression) -> bool:
-    """Check whether an expression is certain to give a string or an error."""
-    match expression:
-        case Term(constant):
-            suffix = constant.language_or_datatype_suffix
-            return constant.kind is TermKind.STRING and suffix in {"", f"^^{XSD_STRING}"}
-        case FunctionCall("IF", [_, *choices]) | FunctionCall("COALESCE" | "MIN" | "MAX" | "SAMPLE", [*choices]):
-            return all(map(_is_string, choices))
-        case FunctionCall(name):
-            return name in _STRING_FUNCTIONS
-    return bool(find_concatenated_operands(expression))
+    """Check whether an expression is certain to give a string or an error. It may be nested too deeply to recurse."""
+    parts = [(expression, _list_value_sources(expression))]
+    for _, sources in parts:
+        parts.extend((source, _list_value_sources(source)) for source in sources)
+    strings: set[Expression] = set()
+    for part, sources in reversed(parts):
+        if _is_addition(part):
+            # The W3C's test `plus-2-corrected` requires that `STR(?a) + STR(?b)` has no value.
+            is_exempt = all(isinstance(source, FunctionCall) and source.name == "STR" for source in sources)
+            is_string = not is_exempt and not strings.isdisjoint(sources)
+        elif sources:
+            is_string = strings.issuperset(sources)
+        elif isinstance(part, Term):
+            suffix = part.constant.language_or_datatype_suffix
+            is_string = part.constant.kind is TermKind.STRING and suffix in {"", f"^^{XSD_STRING}"}
+        else:
+            is_string = isinstance(part, FunctionCall) and part.name in _STRING_FUNCTIONS
+        if is_string:
+            strings.add(part)
+    return expression in strings
 
 
 def _find_local_name(iri: str) -> int:
