@@ -101,6 +101,13 @@ async def wait_for_relayed_event(feed: Feed, replay: ReplayParameters) -> None:
         remove_listener()
 
 
+def add_time_away(replay: ReplayParameters, waited_s: float) -> ReplayParameters:
+    """Count the time for which a request has waited toward `away`, so that the replay starts where it was meant to."""
+    if replay.last_seen_max_age_s is None:
+        return replay
+    return replay._replace(last_seen_max_age_s=replay.last_seen_max_age_s + max(waited_s, 0.0))
+
+
 def find_start_position(feed: Feed, replay: ReplayParameters, *, unbatched: bool = False) -> str:
     """Return the position before the first event of a consumer that is new, or whose `last-seen` is unknown."""
     history = feed.history

@@ -36,6 +36,7 @@ from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.views import FilteredFeed
 from triplewire.gates.stream.requests import (
     ALLOWED_METHODS_BY_ENDPOINT,
+    ReplayParameters,
     RequestTarget,
     StreamingBody,
     StreamRequest,
@@ -60,7 +61,7 @@ from .notices import (
 from .polls import build_poll_response, find_position_after_poll
 from .protocol import StreamPortConnection
 from .publishing import PublishHandler, RequestBodyQuotaMeter
-from .resuming import decide_resumption, find_start_position, wait_for_relayed_event
+from .resuming import add_time_away, decide_resumption, find_start_position, wait_for_relayed_event
 
 # Returns the filtered view of a feed for a URL's filter parameters.
 FilteredFeedLookup: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
@@ -349,7 +350,8 @@ class StreamServer:
         access.require_scope(Scope.SUBSCRIBE)
         self._check_may_consume(access, target.stream_name)
         if target.endpoint == "long-polling" and not request.is_websocket:
-            return self._handle_long_poll(connection, request, await self._prepare_feed(request, access, is_poll=True))
+            feed, requested = await self._prepare_feed(request, access, is_poll=True)
+            return self._handle_long_poll(connection, request, feed, requested)
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
             feed = self._feed_for_reading(request, access)
@@ -370,20 +372,24 @@ class StreamServer:
             raise
         return None
 
-    async def _prepare_feed(self, request: StreamRequest, access: Access, *, is_poll: bool) -> Feed:
-        """Return the feed that a request reads, after filtering the past events that cannot be sent bit by bit.
+    async def _prepare_feed(
+        self, request: StreamRequest, access: Access, *, is_poll: bool
+    ) -> tuple[Feed, ReplayParameters]:
+        """Return the feed that a request reads, and the past events that it asks for.
 
+        This first filters the past events that cannot be sent bit by bit, and may wait for other relays.
         The caller must use the feed at once, because a filtered view without consumers can be evicted.
         """
         stream = self._find_feed(request.parse_stream_and_endpoint())
+        requested, received_at = request.replay_parameters(), stream.history.clock()
         if stream.config.overlay and not stream.is_cut_off_from_relays:
-            await wait_for_relayed_event(stream, request.replay_parameters())
+            await wait_for_relayed_event(stream, requested)
         feed = self._feed_for_reading(request, access)
         if isinstance(feed, FilteredFeed):
-            replay, _ = decide_resumption(feed, request.replay_parameters())
+            replay, _ = decide_resumption(feed, add_time_away(requested, stream.history.clock() - received_at))
             if is_poll or replay.max_past_events is not None:
                 await feed.complete_replay(replay)
-        return feed
+        return feed, add_time_away(requested, stream.history.clock() - received_at)
 
     async def _start_consumer(
         self,
@@ -393,8 +399,8 @@ class StreamServer:
         mode: DeliveryMode,
         *quota_slots: StreamQuotaReservation,
     ) -> None:
-        feed = await self._prepare_feed(request, access, is_poll=False)
-        replay, has_gap = decide_resumption(feed, request.replay_parameters())
+        feed, requested = await self._prepare_feed(request, access, is_poll=False)
+        replay, has_gap = decide_resumption(feed, requested)
         target = request.parse_stream_and_endpoint()
         if connection.is_disconnected:
             raise ClientDisconnected
@@ -415,8 +421,9 @@ class StreamServer:
             consumer, request.bearer_token(), access, feed.name, feed.source_graphs
         )
 
-    def _handle_long_poll(self, connection: StreamPortConnection, request: StreamRequest, feed: Feed) -> bytes | None:
-        requested = request.replay_parameters()
+    def _handle_long_poll(
+        self, connection: StreamPortConnection, request: StreamRequest, feed: Feed, requested: ReplayParameters
+    ) -> bytes | None:
         replay, has_gap = decide_resumption(feed, requested)
         batch = feed.history.select_events_to_replay(
             replay.last_seen_event_id,

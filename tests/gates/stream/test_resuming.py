@@ -139,3 +139,20 @@ async def test_web_pages_may_read_the_headers_for_resuming(path):
         headers = (await port.request("GET", f"/events/{path}")).headers
         exposed = headers["access-control-expose-headers"].lower().split(", ")
         assert sorted(exposed) == sorted(name for name in headers if name.startswith("triplewire-"))
+
+
+async def test_relay_that_waits_in_vain_for_the_last_event_skips_no_later_one(monkeypatch):
+    async with serving({"overlay": True}) as port:
+        history = port.stream.history
+        read_clock, offsets = history.clock, [0.0]
+        history.clock = lambda: read_clock() + offsets[0]
+
+        async def wait_for_a_minute(*_):
+            offsets[0] = 60.0
+
+        monkeypatch.setattr("triplewire.gates.stream.port.server.wait_for_relayed_event", wait_for_a_minute)
+        accept(port, "a2")
+        client = await port.follow("/events/stream?last-seen=alive:.:a1&away=30")
+        accept(port, "a3")
+        assert offsets == [60.0]
+        assert await client.ids(1) == ["a2"]
