@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 
 import httpx
@@ -54,7 +56,9 @@ class PublishingFlow:
     async def _publish(self, name: str) -> None:
         node, sent = self._overlay.nodes[name], self.sent[name]
         while not self._stop_requested.is_set():
-            events = items(1, name)
+            timestamp = datetime.now(UTC).isoformat()
+            # A relay's stream adds both fields before it sends an event, and positions depend on them.
+            events = [replace(each, aggregator_ids=(name,), timestamp=timestamp) for each in items(1, name)]
             sent += [item.event_id for item in events]
             await node.publish_events(self._stream, events)
             with suppress(TimeoutError):
