@@ -1,4 +1,4 @@
-"""What becomes of late readings that an alarm rule would compare: a mark for the rule's job, or else a warning."""
+"""Marks and warnings for the late readings that an alarm rule would compare."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ MAX_LATE_READINGS_PER_STEP = 200  # they change nothing, so only the time for wh
 
 
 class NewReading(NamedTuple):
-    """What an element puts into each place whose value it replaces, and the subjects that it describes."""
+    """The new values of the places that an element replaces, and the subjects that it describes."""
 
     values: Mapping[Any, object]
     subjects: Collection[Hashable]
@@ -40,7 +40,7 @@ class NewReadings(NamedTuple):
 
 
 class Readings(Protocol):
-    """What the store knows about some elements before it writes them."""
+    """The store's view of some elements before it writes them."""
 
     elements: Elements
 

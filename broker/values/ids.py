@@ -9,7 +9,7 @@ PADDING: Final = (
     + "".join(map(chr, range(0x2000, 0x200B)))
     + "\ufeff\0"
 )
-"""What can surround an ID or a value: Unicode's whitespace, a byte order mark, and the end of a string in C."""
+"""The padding of an ID or a value: Unicode's whitespace, a byte order mark, and the end of a string in C."""
 
 
 def read_id(text: str, *, trim: bool = False) -> str | None:

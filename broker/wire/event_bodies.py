@@ -127,7 +127,7 @@ def parse_body_quads(
     """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply.
 
     The result is also empty if the quads would take more than `max_chars` with their prefixes written out.
-    `on_invalid` is told why a body cannot be parsed.
+    If the body cannot be parsed, `on_invalid` is called with the reason.
     """
     try:
         check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)

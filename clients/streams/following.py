@@ -236,7 +236,7 @@ class ConsumerSession:
         self._stream_progress.save_position()
 
     def _deliver_gap_event(self, event: Item) -> ConsumerStepGenerator:
-        """Report a gap, and only then move beyond it, so that a program that is killed in between is told again."""
+        """Report a gap before saving the new position, so that the report is repeated after a kill."""
         self._report_missed_events(event)
         self._unprocessed_events.append(event)
         if self._hooks.deliver_command_events:

@@ -67,7 +67,7 @@ class RelayResumePoint(NamedTuple):
 
 
 class EventChecksums(NamedTuple):
-    """What tells events with the same ID apart: the CRC-32 of the body, and the fingerprint that positions have."""
+    """The CRC-32 of a body and the fingerprint of a position, which distinguish events with the same ID."""
 
     body: int
     fingerprint: str = ""

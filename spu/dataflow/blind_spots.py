@@ -37,7 +37,7 @@ from .tables import QuadTable
 
 
 class _Reader(NamedTuple):
-    """What a lookup needs in order to notice a change.
+    """The conditions under which a change affects a lookup.
 
     Attributes:
         required_tables: The tables without whose rows the lookup has no effect.

@@ -1,4 +1,4 @@
-"""What alarm rules on other quantities add to the CPU time of a post, and how long adding them delays other updates."""
+"""The CPU time of a post with many alarm rules, and the delay of other updates while a reload adds them."""
 
 from __future__ import annotations
 

@@ -93,7 +93,7 @@ class AlarmRule:
 
     @property
     def late_advice(self) -> str:
-        """What the operator can do about late readings that the rule has not judged."""
+        """Advice for the operator about late readings that the rule has not judged."""
         if self.late is not None:
             return "`late` is too short for them, or they have several values that the rule compares"
         if self.query.shape.has_one_reading:

@@ -50,7 +50,7 @@ class _Column(NamedTuple):
 
 @dataclass(slots=True)
 class _Values:
-    """What one column has in the rows of one entity."""
+    """A summary of one column's values for one entity."""
 
     texts: dict[str, None] = field(default_factory=dict)
     last_number: Decimal | None = None

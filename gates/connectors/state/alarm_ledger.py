@@ -1,4 +1,4 @@
-"""What an output knows of the alarms themselves, apart from their rows in its query's results.
+"""An output's record of the alarms, independent of their rows in its query's results.
 
 Theory of operation. The rows alone do not tell whether an alarm has ended, nor that there was an alarm while the output
 was not listening. So an output whose query lists alarms also subscribes to the *ledger*, which has the state of each

@@ -1,4 +1,4 @@
-"""Seeded tests against a model: a consumer gets each event once and in order, or is told of the gap at once.
+"""Seeded tests against a model: a consumer gets each event once and in order, or gets a gap notice at once.
 
 A restart without `keep` always counts as a gap, because no one knows what the lost history had.
 """
@@ -34,7 +34,7 @@ KINDS = (PythonConsumer, EventSource, WebSocket, LongPoller)
 
 @dataclass
 class Progress:
-    """What the model knows of one consumer."""
+    """The model's state of one consumer."""
 
     next_index: int
     history_number: int
