@@ -19,10 +19,12 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 from triplewire.broker.errors import MalformedRequest, NotFound
 from triplewire.broker.history.points import MAX_TIME_US, NO_VALUE_TYPE, Period, is_same_number
+from triplewire.broker.history.storage.day_totals import bypass_trigger
 from triplewire.broker.history.storage.packed_points import Point
 from triplewire.broker.history.storage.point_store import PointStore
 from triplewire.broker.history.storage.series import SeriesTable
@@ -51,6 +53,7 @@ _TO_MOVE = (
     f"{NO_VALUE_TYPE}) = {NO_VALUE_TYPE})"
 )
 _DELETE_ADDED_SQL = "DELETE FROM merged_points WHERE series = ? AND time = ? AND type = ? AND number IS ? AND text IS ?"
+_IN_PERIOD = "FROM merged_points WHERE series = ? AND time BETWEEN ? AND ?"
 _TO_UNDO = "FROM edited_points WHERE series = :series AND edit = :edit AND time < :end"
 _DELETE_MOVED_SQL = (
     "DELETE FROM merged_points AS point WHERE series = :series AND EXISTS "  # noqa: S608 - only constants
@@ -181,7 +184,7 @@ class Editing:
 
     def _backfill(self, number: int, edit: Edit, part: list[Any], end_us: int) -> dict[str, int]:
         counts = {"stored": 0, "replaced": 0, "skipped": 0}
-        added_points: list[tuple[str, list[Point]]] = []
+        runs: list[tuple[str, int, list[Point]]] = []
         for key, all_points in decode_backfill_part(part):
             series = self.series.find_or_add(key)
             present_point = self._find_present_point(series)
@@ -191,6 +194,10 @@ class Editing:
             counts["stored"] += stored_count
             counts["skipped"] += len(all_points) - stored_count
             if points:
+                runs.append((key, series, points))
+        added_points: list[tuple[str, list[Point]]] = []
+        with bypass_trigger(self.database.connection, "insert", [run[1:] for run in runs]):
+            for key, series, points in runs:
                 replaced_count, new_points = self._replace_points(number, series, points)
                 counts["replaced"] += replaced_count
                 added_points.append((key, new_points))
@@ -257,22 +264,35 @@ class Editing:
         self._forget(number)
         return counts
 
-    def _read_added_points(self, edit_id: str) -> Iterator[tuple[str, list[Point]]]:
+    def _read_added_points(self, edit_id: str) -> Iterator[list[tuple[str, list[Point]]]]:
+        """Yield the keys and the added points for each record of a backfill."""
         sql = "SELECT points FROM added_points WHERE edit_id = ?"
         for (compressed,) in self.database.execute(sql, (edit_id,)).fetchall():
-            yield from decode_backfill_part(json.loads(zlib.decompress(compressed)))
+            yield list(decode_backfill_part(json.loads(zlib.decompress(compressed))))
 
     def _remove_added_points(self, edit_id: str) -> int:
         """Delete the points that a backfill has added, unless they have changed since, and return their number."""
         count = 0
-        for key, points in self._read_added_points(edit_id):
-            if (series := self.series.find(key)) is not None:
-                end_us = self._find_editable_end(series)
-                rows = [(series, *point) for point in points if point[0] < end_us]
-                count += self.database.executemany(_DELETE_ADDED_SQL, rows).rowcount
+        for added_points in self._read_added_points(edit_id):
+            runs = [
+                (key, series, points[: bisect_left(points, (self._find_editable_end(series),))])
+                for key, points in added_points
+                if (series := self.series.find(key)) is not None
+            ]
+            with bypass_trigger(self.database.connection, "delete", [run[1:] for run in runs]):
+                count += sum(self._delete_unchanged_points(series, points) for _, series, points in runs if points)
+            for key, series, _ in runs:
                 if self.points.reader.find_time_span(series) is None:
                     self.series.delete_if_unused(series, key)
         return count
+
+    def _delete_unchanged_points(self, series: int, points: list[Point]) -> int:
+        """Delete the stored points that equal `points`, and return their number."""
+        period = (series, points[0][0], points[-1][0])
+        sql = f"SELECT time, type, number, text {_IN_PERIOD} LIMIT ?"
+        if self.database.execute(sql, (*period, len(points) + 1)).fetchall() == points:
+            return self.database.execute(f"DELETE {_IN_PERIOD}", period).rowcount
+        return self.database.executemany(_DELETE_ADDED_SQL, [(series, *point) for point in points]).rowcount
 
     def list_edited_periods(self, after_ms: int) -> Iterator[Period]:
         """Yield the period of the changed points for each edit after a time that can still be undone."""
@@ -280,7 +300,7 @@ class Editing:
         for number, edit_id in execute("SELECT number, id FROM edits WHERE time_ms > ?", (after_ms,)).fetchall():
             span = execute("SELECT min(time), max(time) FROM edited_points WHERE edit = ?", (number,)).fetchone()
             times = [time_us for time_us in span if time_us is not None]
-            for _, points in self._read_added_points(edit_id):
+            for _, points in chain.from_iterable(self._read_added_points(edit_id)):
                 times += (points[0][0], points[-1][0])
             if times:
                 yield Period(min(times), max(times) + 1)

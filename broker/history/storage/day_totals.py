@@ -4,6 +4,8 @@ Triggers enter the day of each changed point in `stale_days`, in the transaction
 file, so they also run under an older broker. A reader takes the points of a stale day in place of its row in
 `day_totals`. So no result depends on when the totals are refreshed, which the history's thread does in small steps.
 
+An edit of many points marks each of their days once instead (`bypass_trigger`).
+
 A file from before the totals starts with all its series in `unlisted_series`. Such a series is read without totals,
 until a step has listed its days as stale.
 
@@ -16,9 +18,15 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from typing import TypeAlias
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Literal, TypeAlias
 
 from triplewire.broker.history.points import DAY_US, NO_VALUE_TYPE, QUOTED_NUMBERS_END
+from triplewire.broker.runtime.sqlite import insert_rows
+
+from .packed_points import Point
 
 # The ID of a series, and the start of a day.
 SeriesDay: TypeAlias = tuple[int, int]
@@ -26,6 +34,8 @@ BEFORE_ALL_DAYS: SeriesDay = (-1, 0)
 
 _STEP_S = 0.05  # new points and reads wait for a step
 _MAX_DAYS_PER_STATEMENT = 64
+# Dropping and creating a trigger costs about as much as running it this often.
+_MIN_POINTS_TO_BYPASS_TRIGGER = 500
 
 # The columns of `day_totals` after its key, computed from points.
 TOTALS_SQL = (
@@ -103,6 +113,36 @@ def create_day_totals(connection: sqlite3.Connection) -> None:
     """Add the tables and triggers to a file in the open format, unless it has them. This reads no points."""
     if not connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'day_totals'").fetchall():
         connection.executescript(_CREATION_SCRIPT)
+
+
+@contextmanager
+def bypass_trigger(
+    connection: sqlite3.Connection,
+    event: Literal["insert", "delete"],
+    points_by_series: Sequence[tuple[int, Sequence[Point]]],
+) -> Iterator[None]:
+    """Mark the days of some points as stale, so that the block can insert or delete those points without a trigger.
+
+    The points of each series must be ordered by time. The caller must be in a transaction, so that nobody else sees the
+    file without its trigger, and must roll back if the block raises.
+    """
+    if sum(len(points) for _, points in points_by_series) < _MIN_POINTS_TO_BYPASS_TRIGGER:
+        yield
+        return
+    days = [(series, day) for series, points in points_by_series for day in _list_days(points)]
+    insert_rows(connection, "INSERT OR IGNORE INTO stale_days", days)
+    row = "new" if event == "insert" else "old"
+    connection.execute(f"DROP TRIGGER mark_{row}_day_on_{event}")
+    yield
+    connection.execute(_format_trigger(event, row))
+
+
+def _list_days(points: Sequence[Point]) -> Iterator[int]:
+    index = 0
+    while index < len(points):
+        day = points[index][0] // DAY_US * DAY_US
+        yield day
+        index = bisect_left(points, (day + DAY_US,), index)
 
 
 def has_day_totals(connection: sqlite3.Connection, series: int) -> bool:

@@ -78,7 +78,7 @@ def draw_change(rng, step):
             values = draw_values(rng, key, 30, step if kind == "live" else -20, step + 2)
             return Change(step, [(key, *point) for point in values.items()])
         case EditKind.BACKFILL:
-            (arguments,) = encode_backfill_parts({key: draw_values(rng, key, 500, -20, step)})
+            (arguments,) = encode_backfill_parts({key: draw_values(rng, key, rng.choice([100, 900]), -20, step)})
         case EditKind.DELETE:
             start_us = draw_time(rng)
             period = {"from": start_us, "to": start_us + 4 * DAY_US}
@@ -136,6 +136,28 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
                 refresh(file, rng.choice([MAX_TIME_US, draw_time(rng)]))
                 assert compare_with_scan(file, step) == cells  # to the last digit
             path = shutil.copytree(path.parent, tmp_path / str(first_step)) / path.name  # as a kill leaves the file
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, seed):
+    rng = Random(seed)
+    path = tmp_path / "a.sqlite"
+    values_by_key = {key: draw_values(rng, key, 600) for key in KEYS}
+    # The first key gets a correction, the second a late reading, and the third nothing.
+    live_points = [(KEYS[0], rng.choice(list(values_by_key[KEYS[0]])), (4, 99.0, None)), (KEYS[1], 77, (4, 98.0, None))]
+    (arguments,) = encode_backfill_parts(values_by_key)
+    undo = encode_arguments({"edit": "1", "removes_added": True})
+    changes = [build_edit(1, EditKind.BACKFILL, arguments), Change(2, live_points), build_edit(3, EditKind.UNDO, undo)]
+    with closing(HistoryFile(path)) as file:
+        for step, change in enumerate(changes, 1):
+            file.append([change], Position(step, step))
+            compare_with_scan(file, step)
+            refresh(file)
+    assert execute(path, "SELECT time, number FROM points ORDER BY number DESC") == [
+        (t, v[1]) for _, t, v in live_points
+    ]
+    assert execute(path, "SELECT count(*) FROM sqlite_master WHERE type = 'trigger'") == [(4,)]
+    assert execute(path, "SELECT total(total) FROM day_totals") == [(99 + 98,)]
 
 
 def test_range_can_start_within_a_day_that_has_merged_and_unmerged_points(tmp_path):
