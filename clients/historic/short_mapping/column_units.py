@@ -98,7 +98,7 @@ def _has_qualifier_in_place_of_unit(sheet: CsvSample, name: str) -> bool:
 
 def _split_name_and_unit(name: str) -> tuple[str, str]:
     """Split a column name such as `Temp (°C)`, `Barometer - in Hg` or `Energy Wh` into a label and a unit symbol."""
-    bare_name = re.sub(r"\s*\([^()]*:[^()]*\)$", "", name.translate(ASCII_BY_FULL_WIDTH_CHARACTER))
+    bare_name = re.sub(r"\s*\([^()]*:(?:[^()]|\([^()]*\))*\)$", "", name.translate(ASCII_BY_FULL_WIDTH_CHARACTER))
     for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", UNAMBIGUOUS_UNIT_SYMBOLS)):
         label, _, symbol = bare_name.rpartition(separator)
         if label and symbol in symbols:

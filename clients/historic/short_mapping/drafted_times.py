@@ -81,6 +81,15 @@ _HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|ho
 _TIME_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:(?:utc|lst)[ _])?(?:time|zeit|uhrzeit|tijd|tid|klo|hhmm|heure|hora|ora)(?: utc)?"
 )
+# A word in the header of a time that is not the row's own: that of an extreme value, or of a change to the record.
+_SECONDARY_TIME_REGEX: Final = re.compile(
+    r"\b(?:t ?mx|t ?mn|t?max(?:imum)?|t?min(?:imum)?|peak|gust|highest|lowest|sunrise|sunset"
+    r"|created|updated?|modified|edit(?:ed)?|changed|revised|validated|exported|downloaded)\b"
+)
+_OWN_DATE_REGEX: Final = re.compile(
+    r"(?:(?:obs|observation|reading|measurement|sample|reference|local|mess) ?)?"
+    r"(?:time ?stamp|date(?: ?time)?|time|day|datum|dato|tag|jour|fecha|data)(?: utc)?"
+)
 _ISO_FORMAT: Final = "iso"
 _INFLUXDB_TIME_HEADER: Final = "_time"  # `_start` and `_stop` are the range of the query.
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
@@ -156,7 +165,16 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
         candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format, column_doubt=doubt))
     candidates += [timestamps[index] for index in sorted(dates, key=rank)]
     date_parts = _detect_date_part_columns(names, columns)
-    return candidates if date_parts is None else [*candidates, date_parts]
+    if date_parts is not None:
+        candidates.append(date_parts)
+    if date_parts is not None or any(_OWN_DATE_REGEX.fullmatch(split_header(names[index])) for index in dates):
+        # Beside a row's own date, the time of a maximum or of the last edit is only a detail.
+        candidates.sort(key=lambda times: times is not date_parts and _is_secondary_time(names[times.indexes[-1]]))
+    return candidates
+
+
+def _is_secondary_time(header: str) -> bool:
+    return bool(_SECONDARY_TIME_REGEX.search(split_header(header)))
 
 
 def detect_format_of_columns(sheet: CsvSample, indexes: tuple[int, ...]) -> DetectedTimeColumns:

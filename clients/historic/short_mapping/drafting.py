@@ -65,6 +65,9 @@ _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
 _GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
 _ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
+# HOBOware ends a header with `(LGR S/N: 1, SEN S/N: 2, LBL: north)`.
+_PROBE_LABEL_REGEX: Final = re.compile(r"\bLBL: *(\S.*)\)$")
+_PROBE_SERIAL_REGEX: Final = re.compile(r"\bSEN S/N: *([^,()\s]+)")
 _TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
 _GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
@@ -440,6 +443,8 @@ def _draft_series_names(
         unit.symbol in UNIT_IRI_BY_SYMBOL and header.endswith((f"({unit.symbol})", f"[{unit.symbol}]"))
     ):
         label = header  # The ends of `Room A` and `Berlin, Mitte` belong to the sensor's name.
+    elif probe := _find_probe_name(sheet, index, roles):
+        label = f"{label} {probe}"
     name = next(text for text in (label, header, f"column {index + 1}") if text and text not in used_names)
     used_names.add(name)
     lines = []
@@ -449,6 +454,17 @@ def _draft_series_names(
         value = format_name_from_columns("property", sheet, roles.property_columns)
         return [*lines, mark_guess(f"property = {value}", "the column says what was measured")]
     return [*lines, f"property = {to_toml_string(encode_template_value(common_quantity or name, PercentEncoding.IRI))}"]
+
+
+def _find_probe_name(sheet: CsvSample, index: int, roles: ColumnRoles) -> str:
+    """Return the label or else the serial number of a logger's probe, if other probes measure the same quantity."""
+    header = sheet.column_names[index]
+    match = _PROBE_LABEL_REGEX.search(header) or _PROBE_SERIAL_REGEX.search(header)
+    if match is None:
+        return ""
+    plain_sheet = sheet.with_plain_names()
+    quantities = [find_column_unit(plain_sheet, other).label for other in roles.measurement_columns]
+    return match[1].strip() if quantities.count(find_column_unit(plain_sheet, index).label) > 1 else ""
 
 
 def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chosen_unit: str | None) -> list[str]:

@@ -175,6 +175,10 @@ def _find_column_of_sensor_ids(
         return max([*finer, named[0]], key=lambda index: _count_distinct(sheet, index))
     if sensor_ids:
         return sensor_ids[0]
+    # In a long table, the source of a quantity is the station that has measured it.
+    sources = [index for index in filled if split_header(names[index]) == "source id"]
+    if sources and property_indexes:
+        return sources[0]
     key = (*time_indexes, *property_indexes)
     separating = next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
     if separating is not None:

@@ -23,6 +23,7 @@ from .id_columns import (
     has_ids,
     has_row_numbers,
     is_sensor_or_place_header,
+    split_header,
 )
 from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
@@ -30,12 +31,17 @@ _PROPERTY_HEADER_REGEX: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric|quantity"
     r"|.*pollutant|register|grootheid_omschrijving)"
 )
+# These headers can also be those of a detail in a wide table, so they need a column that is named like a value.
+_PROPERTY_ID_HEADER_REGEX: Final = re.compile(
+    r"(?i)(?:element|param(?:eter)?|variable|metric|quantity|property)(?:[ _]?(?:id|code|name))?"
+)
 _UNIT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:units?(?:[ _]?of[ _]?measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
 )
 _VALUE_HEADER_REGEX: Final = re.compile(
     r"(?i)_?value|state|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
+_VALUE_WORD_REGEX: Final = re.compile(r"\b(?:value|wert|valeur|valor|waarde)$")
 _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|(?:lat(?:itude)?|long?(?:itude)?)(?![a-z]| "
     r"wave).*|elevation|source|poc"
@@ -141,9 +147,7 @@ def detect_column_roles(
     texts = [
         index for index in candidates if index not in values and not sheet.column_names[index].startswith("column ")
     ]
-    property_column = next(
-        (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
-    )
+    property_column = _find_property_column(sheet, texts)
     if len(chosen_value_columns) > 1 and not has_sensor_per_column:
         property_column = None  # A row that names its property has only one value.
     empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
@@ -199,6 +203,15 @@ def detect_column_roles(
             if index not in guessed_value_columns and _has_mostly_text(sheet, index)
         ),
     )
+
+
+def _find_property_column(sheet: CsvSample, text_columns: Sequence[int]) -> int | None:
+    """Return the column whose header says that it names the quantity of each row, or None."""
+    names = sheet.column_names
+    indexes = [index for index in text_columns if _PROPERTY_HEADER_REGEX.fullmatch(names[index])]
+    if any(_VALUE_WORD_REGEX.search(split_header(name)) for name in names):
+        indexes += [index for index in text_columns if _PROPERTY_ID_HEADER_REGEX.fullmatch(names[index])]
+    return indexes[0] if indexes else None
 
 
 def _guess_single_value_column(

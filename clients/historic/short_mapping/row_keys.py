@@ -55,7 +55,7 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
     """
     detected = list_time_candidates(sheet)
     chosen_indexes = set(sheet.find_columns(corrections.value_columns or ()))
-    candidates = [times for times in detected if chosen_indexes.isdisjoint(times.indexes)][:_MAX_TIME_CANDIDATES]
+    candidates = [times for times in detected if chosen_indexes.isdisjoint(times.indexes)]
     if corrections.sensor_columns:
         sensor_indexes = set(sheet.find_columns(corrections.sensor_columns))
         candidates = [times for times in candidates if sensor_indexes.isdisjoint(times.indexes)] or candidates
@@ -67,7 +67,7 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
         return RowKey(None, _detect_corrected_roles(sheet, (), corrections))
     all_time_indexes = {index for times in detected for index in times.indexes}
     keys: list[RowKey] = []
-    for times in candidates:
+    for times in candidates[:_MAX_TIME_CANDIDATES]:
         keys.append(
             _search_sensor_columns(
                 sheet, complete_time_columns(times, sheet, corrections), all_time_indexes, corrections
@@ -79,9 +79,7 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
     best = next(key for key in keys if key.surplus_values <= tolerance)
     assert best.times is not None
     others = dict.fromkeys(
-        sheet.column_names[times.indexes[-1]]
-        for times in candidates
-        if not set(times.indexes) & set(best.times.indexes)
+        sheet.column_names[times.indexes[-1]] for times in candidates if times.indexes[-1] not in best.times.indexes
     )
     if not others:
         return best

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from datetime import date, time
+from itertools import product
 
 import pytest
 from openpyxl import Workbook
@@ -219,3 +220,69 @@ def test_formula_without_a_result_is_refused_by_the_draft(tmp_path):
     path = write_workbook(tmp_path / "data.xlsx", ("visible", [["t", "v"], [T8, 1], [T9, "=B2*2"]]))
     with pytest.raises(SourceError, match=r"data\.xlsx: row 3 has a formula"):
         draft_mapping(path)
+
+
+DAILY_TABLES = {
+    "a logger's times of extremes": (
+        ["TIMESTAMP", "AirT_Max", *(f"{name}_TMx" for name in ("AirT", "RH", "Wind", "Batt", "Soil")), "AirT_TMn"],
+        lambda day: [f"2025-03-0{day} 00:00:00", f"{day}.5", *[f"2025-03-0{day - 1} 15:2{day}:00"] * 6],
+    ),
+    "the time of the last edit": (
+        ["Date", "rain_mm", "updated_at"],
+        lambda day: [f"2025-03-0{day}", f"{day}.5", f"2025-04-0{day}T09:1{day}:00Z"],
+    ),
+    "a time of day for the maximum": (
+        ["day", "gust", "time_of_max"],
+        lambda day: [f"2025-03-0{day}", f"{day}.5", f"14:3{day}"],
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", DAILY_TABLES)
+def test_daily_table_gets_its_own_date_and_lists_the_other_times(tmp_path, kind):
+    header, build_row = DAILY_TABLES[kind]
+    path = tmp_path / "data.csv"
+    path.write_text("".join(f"{','.join(row)}\n" for row in [header, *map(build_row, (2, 3, 4))]))
+    readings = list_readings(preview_draft(path))
+
+    assert [reading[2:4] for reading in readings] == [(f"2025-03-0{day}T00:00:00Z", day + 0.5) for day in (2, 3, 4)]
+    (line,) = (line for line in draft_mapping(path).text.splitlines() if line.startswith("column = "))
+    assert all(repr(name) in line for name in header[2:])
+
+
+@pytest.mark.parametrize(
+    ("header", "dates"),
+    [("date,updated_at", ("2025-03-01", "2025-03-01")), ("installed,last_updated", ("2019-01-01", "2020-01-01"))],
+)
+def test_time_of_an_update_is_kept_if_the_date_does_not_identify_the_reading(tmp_path, header, dates):
+    (tmp_path / "data.csv").write_text(f"{header},v\n{dates[0]},{T8},1.5\n{dates[1]},{T9},2.5\n")
+    assert [reading[2] for reading in list_readings(preview_draft(tmp_path / "data.csv"))] == [T8, T9]
+
+
+@pytest.mark.parametrize("stations", [["SN1"], ["SN1", "SN2"]])
+@pytest.mark.parametrize("header", ["elementId", "parameter_code", "Variable Name"])
+def test_long_table_has_its_stations_as_sensors_and_its_elements_as_properties(tmp_path, header, stations):
+    elements = ("air_temperature", "wind_speed")
+    expected = [
+        (station, element, time_, number + 0.5, "")
+        for number, (station, element, time_) in enumerate(product(stations, elements, (T8, T9)))
+    ]
+    rows = "".join(f"{element},{value},0,2,{station},{time_}\n" for station, element, time_, value, _ in expected)
+    (tmp_path / "data.csv").write_text(f"{header},value,timeSeriesId,exposureCategory,sourceId,referenceTime\n{rows}")
+    assert list_readings(preview_draft(tmp_path / "data.csv")) == expected
+
+
+@pytest.mark.parametrize(
+    ("labels", "names"), [([", LBL: 5", ", LBL: north (2)"], ["5", "north%20%282%29"]), (["", ""], ["70", "71"])]
+)
+def test_each_probe_of_a_logger_is_named_by_its_label(tmp_path, labels, names):
+    probes = [f'"Temp, \u00b0C (LGR S/N: 9, SEN S/N: {70 + number}{label})"' for number, label in enumerate(labels)]
+    header = ",".join(["time", *probes, '"RH, % (LGR S/N: 9, SEN S/N: 80, LBL: air)"'])
+    (tmp_path / "data.csv").write_text(f"{header}\n{T8},1.5,2.5,40.5\n", encoding="utf-8")
+    assert [
+        (reading[1], reading[3], reading[4]) for reading in list_readings(preview_draft(tmp_path / "data.csv"))
+    ] == [
+        ("RH", 40.5, "PERCENT"),
+        (f"Temp%20{names[0]}", 1.5, "DEG_C"),
+        (f"Temp%20{names[1]}", 2.5, "DEG_C"),
+    ]
