@@ -31,6 +31,7 @@ from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_i
 from triplewire.broker.readers.query import CancelCheck
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.file_guard import guard_file
+from triplewire.broker.runtime.system import measure_available_bytes
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
@@ -398,6 +399,8 @@ class Dataset:
                 "failures": stats.failure_count,
             }
         }
+        if not self.is_on_disk:
+            report["dataset"]["free_memory_bytes"] = measure_available_bytes()
         if (advice := self._maintenance_scheduler.describe_long_pause()) is not None:
             report["dataset"]["advice"] = advice
         if storage is not None:

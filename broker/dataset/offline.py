@@ -11,7 +11,7 @@ inferred triples. That start also corrects or removes any other derived graph th
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
@@ -34,6 +34,7 @@ from .own_files import check_store_folder, remove_store
 
 JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
+_REPLACEMENTS_PER_JOURNAL_RECORD = 1000
 
 
 class OfflineRdfLoader:
@@ -63,6 +64,11 @@ class OfflineRdfLoader:
     def store(self) -> pyoxigraph.Store:
         """The dataset's store, which the caller must only read."""
         return self._dataset.store
+
+    @property
+    def is_on_disk(self) -> bool:
+        """Whether the dataset uses the disk engine."""
+        return self._dataset.is_on_disk
 
     @property
     def quad_count(self) -> int:
@@ -98,6 +104,20 @@ class OfflineRdfLoader:
             staged_graph = None if may_have_markers and format_.supports_datasets else to_graph
             staging.bulk_load(source, format_, base_iri=base_iri, to_graph=staged_graph, lenient=False)
             self._write_new_quads(staging, to_graph)
+
+    def replace_quads(self, changes: Iterable[tuple[Collection[Quad], Collection[Quad]]]) -> None:
+        """Apply pairs of quads to delete and quads to insert. No pair is split between two journal records.
+
+        Raises:
+            StoreError, OSError: The data can't be written.
+        """
+        store = self._dataset.store
+        remaining_changes = iter(changes)
+        while batch := list(islice(remaining_changes, _REPLACEMENTS_PER_JOURNAL_RECORD)):
+            deleted = {quad for quads, _ in batch for quad in quads if quad in store}
+            inserted = {quad for _, quads in batch for quad in quads}
+            new_quads = {quad for quad in inserted if quad not in store}
+            self._write(QuadDelta(new_quads, deleted - inserted))
 
     def _write_new_quads(self, staging: pyoxigraph.Store, to_graph: NamedNode | None) -> None:
         store = self._dataset.store

@@ -44,7 +44,7 @@ def status(url: str, access: CredentialAndTlsOptions) -> int:
 
     The exit code is 0 only if the broker is ok. With authentication, only --data or an administrator gets the details.
     """
-    health = _fetch_health(url, access)
+    health = fetch_health(url, access)
     print(health["status"])
     for label, text in _describe_health(health):
         print(f"{label:<10} {escape_control_characters(text)}")
@@ -53,7 +53,7 @@ def status(url: str, access: CredentialAndTlsOptions) -> int:
     return 0 if health["status"] == "ok" else 1
 
 
-def _fetch_health(url: str, access: CredentialAndTlsOptions) -> dict[str, Any]:
+def fetch_health(url: str, access: CredentialAndTlsOptions) -> dict[str, Any]:
     """Request /health once. The usual client would retry the 503 with which a stuck broker reports its state."""
     settings = ClientSettings(retries=0)
     with access.limit_wait(settings.timeout_s).create_requests(url, settings) as requests:

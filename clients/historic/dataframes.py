@@ -23,11 +23,14 @@ from pyoxigraph import BlankNode, RdfFormat, parse
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.loading.corrections import Correction, compare_with_dataset
 from triplewire.clients.historic.loading.loading import load_into_broker
 from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, RETENTION_RAN_WARNING, OnlineLoadSettings
+from triplewire.clients.historic.loading.stored_readings import BrokerLookup, ImportedQuads
 from triplewire.clients.historic.parts.output import PartsManifest
 from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
 from triplewire.clients.historic.sources.shared_files import prepare_sources
@@ -179,6 +182,7 @@ def load_quads(
 
     The quads are first checked and written to a temporary file on this machine, so a failed Spark job loads nothing.
     They are then sent in small chunks, between which other clients' updates run. Repeating a load adds no duplicates.
+    An observation that the broker has with another result gets the new one, as in `triplewire import`.
 
     Args:
         quads: N-Triples terms in the columns `subject`, `predicate`, `object`, and optionally `graph`.
@@ -201,10 +205,23 @@ def load_quads(
         else nullcontext(broker) as client,
     ):
         _write_local_part(rows, Path(folder))
-        summary = load_into_broker(NQuadsPartFiles(folder), client, "broker", OnlineLoadSettings(target_graph=graph))
+        files = NQuadsPartFiles(folder)
+        settings = OnlineLoadSettings(target_graph=graph)
+        corrections = _find_corrections(ImportedQuads(files.read_blocks, graph), client, settings.retry_timeout_s)
+        summary = load_into_broker(files, client, "broker", settings, corrections=corrections)
     if summary.retention_may_have_run:
         warnings.warn(RETENTION_RAN_WARNING, stacklevel=2)
     return summary.sent_line_count
+
+
+def _find_corrections(quads: ImportedQuads, client: SparqlClient, retry_timeout_s: float) -> list[Correction]:
+    try:
+        return compare_with_dataset(quads, BrokerLookup(client, retry_timeout_s)).corrections
+    except ConnectionLost:
+        raise
+    except ClientError as error:
+        warnings.warn(f"the dataset cannot be queried, so other values of observations stay: {error}", stacklevel=3)
+        return []
 
 
 def _write_local_part(rows: Iterable[Sequence[object]], folder: Path) -> None:

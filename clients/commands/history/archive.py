@@ -29,6 +29,7 @@ from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.part_files import is_local_path
 
 from .archive_rows import OUTPUT_FORMATS, write_rows
+from .dataset_load import load_into_dataset
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, TimeParam, load_pacing_options, spark_options
 
 _archive_option = click.option(
@@ -341,7 +342,7 @@ def rollup(  # noqa: PLR0917 - one for each option
         with destination.create_client() as client, translate_spark_errors():
             rollups.delete_outdated_rollup_values(client, result.iter_observation_values(), graph)
         # Ignore the saved progress, because the broker may have lost earlier data. Sending it again is harmless.
-        destination.load_part_files(
-            source_archive.files.path_of("rollups"), replace(pace, restart_from_beginning=True), spark
+        load_into_dataset(
+            source_archive.files.path_of("rollups"), destination, replace(pace, restart_from_beginning=True), spark
         )
     result.close()

@@ -12,6 +12,7 @@ from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 
+from .dataset_load import load_into_dataset
 from .options import (
     FractionParam,
     LoadDestination,
@@ -40,7 +41,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 
     After an interruption, the same command resumes where it stopped.
     """
-    destination.load_part_files(directory, pace, spark, ImportOrigin())
+    load_into_dataset(directory, destination, pace, spark, ImportOrigin())
 
 
 @click.command(

@@ -7,7 +7,6 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping
-from collections.abc import Mapping as Named
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -40,6 +39,7 @@ from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
 from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination
+from .dataset_load import load_into_dataset, print_expected_corrections
 from .draft import draft
 from .import_subcommands import generate, parts
 from .options import (
@@ -78,7 +78,7 @@ class _MappingJob:
 
     mapping_file: Path
     mapping: MappingPlan
-    source_path_overrides: Named[str, str]
+    source_path_overrides: Mapping[str, str]
     output_folder: str
     temporary_folder: Path | None
     rejected_rows_folder: str | None
@@ -195,7 +195,11 @@ class _ImportCommand(SectionedCommand, click.Group):
         "Do not ask if a file contradicts the mapping's zone."
     ),
 )
-@click.option("--dry-run", is_flag=True, help="Show the first readings, check the mapping, and write nothing.")
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Show the first readings, check the mapping, count the values to replace, and write nothing.",
+)
 @click.option("--no-spark", is_flag=True, help=f"Do not start Spark. For local files with up to {MAX_VALUES:,} values.")
 @load_destination_options
 @load_pacing_options
@@ -228,7 +232,8 @@ def load(  # noqa: PLR0917 - one for each option
     rejected and listed. A load into a running broker gives other updates priority. With --data, the broker can
     also be stopped. --out writes parts, which `import parts` loads.
 
-    A register, which is a file of things without times, replaces its previous version in the broker.
+    An observation that the broker has with another value gets the file's value. A register, which is a file of
+    things without times, replaces its previous version in the broker.
 
     After an interruption, the same command resumes where it stopped.
     """
@@ -240,8 +245,9 @@ def load(  # noqa: PLR0917 - one for each option
     register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
     located = override_source_paths(mapping, paths)
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
+    should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     if dry_run:
-        _run_dry(mapping_file, mapping, paths, spark, backfill)
+        _run_dry(mapping_file, mapping, paths, spark, (backfill or destination) if should_load else None)
         return
     if register is not None and not needs_parts():
         result = map_without_spark(located, spark, "this import")
@@ -253,7 +259,6 @@ def load(  # noqa: PLR0917 - one for each option
     if spark.is_local:
         out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
     temporary_folder = None
-    should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     if out is None:
         temporary_folder = _choose_temporary_folder(mapping_file, paths, target.display_name, destination.graph)
         out = str(temporary_folder / "parts")
@@ -271,14 +276,27 @@ def load(  # noqa: PLR0917 - one for each option
     )
     notes = _run_mapping_unless_cached(job, pace, spark)
     _check_zone(mapping_file, notes, may_ask=should_load and not force)
-    if should_load and register is not None:
-        register.load_part_files(job.output_folder, spark)
-    elif should_load:
-        origin = ImportOrigin.read(mapping_file, located)
-        (backfill or destination).load_part_files(job.output_folder, pace, spark, origin)
+    if should_load:
+        _load_parts(job, target, pace, spark)
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)
         InputFingerprintFile(job.output_folder, os.environ).remove()
+
+
+def _load_parts(
+    job: _MappingJob,
+    target: RegisterDestination | HistoryDestination | LoadDestination,
+    pace: LoadPacingOptions,
+    spark: SparkOptions,
+) -> None:
+    if isinstance(target, RegisterDestination):
+        target.load_part_files(job.output_folder, spark)
+        return
+    origin = ImportOrigin.read(job.mapping_file, override_source_paths(job.mapping, job.source_path_overrides))
+    if isinstance(target, HistoryDestination):
+        target.load_part_files(job.output_folder, pace, spark, origin)
+    else:
+        load_into_dataset(job.output_folder, target, pace, spark, origin)
 
 
 def _run_dry(
@@ -286,11 +304,14 @@ def _run_dry(
     mapping: MappingPlan,
     paths: Mapping[str, str],
     spark: SparkOptions,
-    backfill: HistoryDestination | None,
+    target: HistoryDestination | LoadDestination | None,
 ) -> None:
-    preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=backfill is not None)
-    if backfill is not None:
-        backfill.check_preview(preview.readings)
+    if isinstance(target, HistoryDestination):
+        target.check_preview(print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True).readings)
+        return
+    preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
+    if target is not None and preview.readings:
+        print_expected_corrections(preview, target)
 
 
 def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:
@@ -459,7 +480,7 @@ def _combine_into_glob(paths: list[str]) -> str:
     return "{" + ",".join(paths) + "}"
 
 
-def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: str, graph: str | None) -> Path:
+def _choose_temporary_folder(mapping_file: Path, paths: Mapping[str, str], destination: str, graph: str | None) -> Path:
     """Return the folder that holds the mapped N-Quads files until they are loaded.
 
     The same command gets the same folder, so that it can resume.

@@ -6,7 +6,6 @@ import functools
 import inspect
 import math
 import os
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,27 +27,21 @@ from triplewire.clients.commands.common import (
     credential_and_tls_options,
     timeout_option,
     url_option,
-    warn_of_expired_times,
 )
 from triplewire.clients.commands.graph_options import resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.commands.waiting import WaitingTransport
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.loading.import_log import ImportOrigin
-from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
 from triplewire.clients.historic.loading.online import (
     BULK_LOAD_HTTP_URGENCY,
-    RETENTION_RAN_WARNING,
     OnlineLoadSettings,
     UploadChunkSettings,
 )
-from triplewire.clients.historic.loading.stored_readings import BrokerLookup, QuadLookup, StoreLookup
-from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.historic.spark.versions import check_installed_spark
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .progress import progress_bar
 from .recording import ImportRecorder
 
 if TYPE_CHECKING:
@@ -57,6 +50,7 @@ if TYPE_CHECKING:
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
 DEFAULT_MAX_REJECTED = "1%"
+_DEFAULT_RETRIES = ClientSettings().retries
 _DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.
 _SPARK_SUBMIT_ENV_VARIABLE = "PYSPARK_GATEWAY_PORT"
@@ -174,36 +168,12 @@ class LoadDestination:
         address = str(self.data.resolve()) if self.data is not None else redact_url(self.url).rstrip("/")
         return ImportRecorder(origin, address)
 
-    def load_part_files(
-        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin | None = None
-    ) -> None:
-        """Load the N-Quads files in `directory`, with a progress bar and a final summary on standard error.
-
-        With an `origin`, the load is recorded, so that it can be undone.
-
-        Raises:
-            ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
-        """
-        files = open_part_files(directory, spark.start_session)
-        if files.has_points:
-            raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
-        with self.create_recorder(origin or ImportOrigin()) as recorder:
-
-            def before_load(lookup: QuadLookup) -> None:
-                if origin is not None:
-                    recorder.start_load(files, self.graph, lookup)
-
-            if self.data is None:
-                self._load_into_running_broker(files, pace, before_load)
-            else:
-                self._load_into_data_directory(files, self.data, before_load)
-
-    def create_client(self) -> SparqlClient:
+    def create_client(self, retries: int = _DEFAULT_RETRIES) -> SparqlClient:
         """Create a client for the running broker, whose updates have a low priority.
 
         Unlike a `CommandClient`, it repeats no lost write, because an import must check what the broker still has.
         """
-        settings = self.access.build_settings(ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
+        settings = self.access.build_settings(ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY, retries=retries))
         return SparqlClient(
             self.url,
             settings=settings,
@@ -211,62 +181,10 @@ class LoadDestination:
             transport=WaitingTransport(settings, self.access.timeout_s),
         )
 
-    def _load_into_running_broker(
-        self, files: NQuadsPartFiles, pace: LoadPacingOptions, before_load: Callable[[QuadLookup], None]
-    ) -> None:
-        settings = OnlineLoadSettings(
-            chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=self.graph
-        )
-        with self.create_client() as client:
-            before_load(BrokerLookup(client, pace.retry_timeout_s))
-            with progress_bar("loading", files.total_lines, "quads") as on_progress:
-                summary = load_into_broker(
-                    files, client, self.url, settings, restart=pace.restart_from_beginning, on_progress=on_progress
-                )
-        if summary.restarted_after_data_loss:
-            _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
-        resumed_note = (
-            f"; {summary.previously_loaded_line_count:,} were loaded before"
-            if summary.previously_loaded_line_count
-            else ""
-        )
-        _print_status(
-            f"{summary.sent_line_count:,} "
-            f"quads loaded in {_format_duration_and_rate(summary.sent_line_count, summary.duration_s)}"
-            f"{resumed_note}"
-        )
-        warn_of_expired_times(client.expired_time_count)
-        if summary.retention_may_have_run:
-            _print_status(f"warning: {RETENTION_RAN_WARNING}")
-
-    def _load_into_data_directory(
-        self, files: NQuadsPartFiles, data: Path, before_load: Callable[[QuadLookup], None]
-    ) -> None:
-        with progress_bar("loading", files.total_bytes, "bytes") as on_progress:
-            seconds = load_into_data_directory(
-                files,
-                data,
-                engine=self.engine,
-                graph=self.graph,
-                on_progress=on_progress,
-                before_load=lambda store: before_load(StoreLookup(store)),
-            )
-        _print_status(
-            f"{files.total_lines:,} quads loaded into {data} in {_format_duration_and_rate(files.total_lines, seconds)}"
-        )
-
 
 def is_option_given(name: str) -> bool:
     """Return whether the running command's parameter `name` was set on the command line."""
     return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
-
-
-def _format_duration_and_rate(lines: int, seconds: float) -> str:
-    return f"{seconds:.1f} s ({lines / max(seconds, 1e-9):,.0f}/s)"
-
-
-def _print_status(text: str) -> None:
-    print(text, file=sys.stderr)
 
 
 def _option_group(

@@ -9,7 +9,13 @@ from typing import Final
 
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
-from triplewire.clients.historic.plain.preview import ImportPreview, extract_readings, map_all_rows, preview_files
+from triplewire.clients.historic.plain.preview import (
+    MAX_KEPT_QUADS,
+    ImportPreview,
+    extract_readings,
+    map_all_rows,
+    preview_files,
+)
 from triplewire.clients.historic.plan import MappingPlan, override_source_paths
 from triplewire.clients.historic.reading_table import (
     MAX_TABLE_READINGS,
@@ -32,15 +38,22 @@ _PRINTED_REJECTIONS: Final = 10
 
 
 def print_mapping_preview(
-    mapping_file: Path, mapping: MappingPlan, paths: Mapping[str, str], spark: SparkOptions, *, as_points: bool = False
+    mapping_file: Path,
+    mapping: MappingPlan,
+    paths: Mapping[str, str],
+    spark: SparkOptions,
+    *,
+    as_points: bool = False,
+    keeps_all_quads: bool = False,
 ) -> ImportPreview:
     """Print the first quads to standard output, and the readings and problems to standard error. Return them too.
 
     On a terminal, the table of readings replaces the quads. With `as_points`, its IRIs are whole, because they become
-    the keys of a history, and must equal those of the live readings.
+    the keys of a history, and must equal those of the live readings. With `keeps_all_quads`, the result has the
+    quads of all rows that were checked without Spark.
     """
     mapping = override_source_paths(mapping, paths)
-    preview = _create_preview(mapping, spark)
+    preview = _create_preview(mapping, spark, sys.maxsize if keeps_all_quads else MAX_KEPT_QUADS)
     if find_register_iri(mapping) is not None:
         _print_register_preview(mapping_file, Register.from_quads(mapping, preview.quads), preview)
         return preview
@@ -117,7 +130,9 @@ def warn_of_wrong_zone(notes: Sequence[str]) -> bool:
     return is_wrong
 
 
-def map_without_spark(mapping: MappingPlan, spark: SparkOptions, purpose: str) -> ImportPreview | None:
+def map_without_spark(
+    mapping: MappingPlan, spark: SparkOptions, purpose: str, max_quads: int = MAX_KEPT_QUADS
+) -> ImportPreview | None:
     """Map all rows of a register, or the first rows of other sources. Return None if that needs Spark.
 
     Raises:
@@ -125,15 +140,17 @@ def map_without_spark(mapping: MappingPlan, spark: SparkOptions, purpose: str) -
     """
     try:
         with show_spinner("mapping"):
-            return preview_files(mapping) if find_register_iri(mapping) is None else map_all_rows(mapping)
+            if find_register_iri(mapping) is not None:
+                return map_all_rows(mapping)
+            return preview_files(mapping, max_quads=max_quads)
     except SparkRequired as error:
         if not spark.is_available:
             raise spark.explain_need(error, purpose) from error
         return None
 
 
-def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
-    if (preview := map_without_spark(mapping, spark, "any other preview")) is not None:
+def _create_preview(mapping: MappingPlan, spark: SparkOptions, max_quads: int) -> ImportPreview:
+    if (preview := map_without_spark(mapping, spark, "any other preview", max_quads)) is not None:
         return preview
     session = spark.start_session(value_count=0)
     from triplewire.clients.historic.mapping_run import PREVIEW_ROWS, preview_mapping

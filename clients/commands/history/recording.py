@@ -12,7 +12,8 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.clients.historic.loading.dataset_undo import has_unrepeated_readings, record_present_quads
+from triplewire.clients.historic.loading.corrections import Overlap
+from triplewire.clients.historic.loading.dataset_undo import has_unrepeated_readings, record_overlap
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.import_points import has_unreplaced_points
 from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
@@ -45,18 +46,19 @@ class ImportRecorder:
             return None
         return self._format_undo_command(self._record)
 
-    def start_load(self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup) -> None:
-        """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`."""
+    def start_load(
+        self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup, overlap: Overlap | None
+    ) -> None:
+        """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`.
+
+        Without an `overlap`, the import cannot be undone, but an undo of an earlier import keeps its readings.
+        """
         with _report_failure():
             if not has_observations(parts.read_blocks()) or (record := self._open(parts, None, graph)) is None:
                 return
-            try:
-                record_present_quads(record, lookup)
-            except ConnectionLost:
-                if record.created_ns == record.last_run_ns:  # No run has stored anything.
-                    record.remove()
-                    self._record = None
-                raise
+            if overlap is None:
+                return
+            record_overlap(record, overlap, ImportLog(os.environ).list_records(), lookup)
             self._warn(record, lambda earlier: has_unrepeated_readings(earlier, record, lookup))
 
     def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor) -> None:

@@ -8,7 +8,7 @@ import sys
 import click
 
 from triplewire.broker.values.redaction import redact_url
-from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options
+from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options, format_count
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.loading.dataset_undo import undo_import
 from triplewire.clients.historic.loading.history_undo import undo_backfills
@@ -35,7 +35,8 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     """Remove the readings of earlier imports from a running broker. Without an ID, list the imports.
 
     The command knows the imports that you have made on this machine. It keeps the readings that the broker had before
-    an import, those that your other imports have stated too, and the descriptions of sensors.
+    an import, those that your other imports have stated too, and the descriptions of sensors. It restores the values
+    that an import has replaced.
 
     An archive keeps the readings that an import has put into the dataset, and archives their removal too. To leave
     them out, run `archive write` again, and give --as-of now to `archive query` and `archive rollup`.
@@ -68,7 +69,11 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
 
 def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient, url: str) -> str:
     if record.history is None:
-        return f"{undo_import(record, records, client, _RETRY_TIMEOUT_S):,} quads removed"
+        counts = undo_import(record, records, client, url, _RETRY_TIMEOUT_S)
+        summary = f"{counts.removed_quads:,} quads removed"
+        if counts.restored_results:
+            summary += f", {format_count(counts.restored_results, 'result')} restored"
+        return summary
     undo_backfills(record, records, client, url, _RETRY_TIMEOUT_S)
     return f"the history {record.history} is as without it"
 

@@ -6,8 +6,8 @@ the dataset lacked that quad before the import. Undoing the import removes the q
 - A quad that a later import also contains stays, and that import becomes its owner.
 - If someone has given an observation another value, the observation keeps the quads that this value needs.
 
-Other subjects, such as the descriptions of sensors, are never removed. Large sets hold the hashes of lines in place of
-the lines.
+A result that the import has corrected is restored first (`previous_results.py`). Other subjects, such as the
+descriptions of sensors, are never removed. Large sets hold the hashes of lines in place of the lines.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyoxigraph import NamedNode, Quad, Store
 
@@ -25,12 +25,15 @@ from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.short_mapping.names import QUDT
 from triplewire.clients.sparql import SparqlClient
 
+from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT, Overlap, send_corrections
 from .import_log import ImportRecord
 from .insert_data import build_insert_updates
+from .previous_results import PreviousResult, Withdrawal, read_previous_results, save_previous_results
 from .retries import send_with_retries
 from .stored_readings import (
     BrokerLookup,
     QuadLookup,
+    StoreLookup,
     batch_readings,
     fetch_subjects,
     get_subject,
@@ -38,44 +41,60 @@ from .stored_readings import (
     parse_lines,
     read_readings,
     read_result_links,
-    select_shared_readings,
     select_stored_lines,
 )
 
 _LINES_PER_UPDATE: Final = 500
-_HAS_RESULT: Final = NamedNode(f"{SOSA}hasResult")
-_VALUE_PREDICATES: Final = (NamedNode(f"{SOSA}hasSimpleResult"), NamedNode(f"{QUDT}numericValue"))
 _PREDICATES_THAT_VALUES_NEED: Final = frozenset(
     NamedNode(iri)
     for iri in (f"{RDF}type", f"{SOSA}madeBySensor", f"{SOSA}observedProperty", f"{SOSA}resultTime", f"{QUDT}unit")
 )
 
 
-def record_present_quads(record: ImportRecord, lookup: QuadLookup) -> None:
-    """Record which quads of an import the dataset has before it, unless an earlier run of that import has loaded some.
+class UndoCounts(NamedTuple):
+    """The number of quads that an undo has removed, and of observations that have got another result back."""
+
+    removed_quads: int
+    restored_results: int
+
+
+def record_overlap(
+    record: ImportRecord, overlap: Overlap, all_records: Sequence[ImportRecord], lookup: QuadLookup
+) -> None:
+    """Record what the dataset has before a run of an import, without forgetting what it had before an earlier run.
 
     Raises:
         ClientError: The broker did not answer a query.
     """
-    if record.knows_present_lines:
-        if _has_any_line(_read_owned_readings(record), lookup):
-            return
-        record.created_ns = record.last_run_ns  # The broker has lost the earlier run, or has never got it.
+    is_first_run = not record.knows_present_lines
+    if not is_first_run and overlap.corrections:
+        # This run puts the import above those that have corrected its earlier run.
+        later_records = _list_later_imports(record, all_records, lookup)
+        observations = {correction.observation for correction in overlap.corrections}
+        Withdrawal(record, later_records, observations).update_later_records()
+    if not is_first_run and not _has_any_line(_read_owned_readings(record), lookup):
+        is_first_run = True  # The broker has lost the earlier run, or has never got it.
+        record.created_ns = record.last_run_ns
         record.save()
-    record.save_present_lines(select_stored_lines(select_shared_readings(record, lookup), lookup))
+    previous_results = {} if is_first_run else read_previous_results(record)
+    for correction in overlap.corrections:
+        previous_results[correction.observation] = PreviousResult(correction.old, record.last_run_ns)
+    save_previous_results(record, previous_results.values())
+    if is_first_run:
+        record.save_present_lines(overlap.read_present_lines())
 
 
 def has_unrepeated_readings(earlier: ImportRecord, record: ImportRecord, lookup: QuadLookup) -> bool:
     """Return whether the dataset has readings from an earlier import that the import `record` does not contain."""
     if not earlier.knows_present_lines:
         return False
-    return _has_any_line(_exclude_lines(_read_owned_readings(earlier), _hash_lines(read_readings(record))), lookup)
+    return _has_any_line(_exclude_lines(_read_owned_readings(earlier), _hash_lines(_read_readings(record))), lookup)
 
 
 def undo_import(
-    record: ImportRecord, all_records: Sequence[ImportRecord], client: SparqlClient, retry_timeout_s: float
-) -> int:
-    """Remove the quads that only this import supplied, and return their number. Call this again if it is interrupted.
+    record: ImportRecord, all_records: Sequence[ImportRecord], client: SparqlClient, url: str, retry_timeout_s: float
+) -> UndoCounts:
+    """Undo an import into the dataset of the broker at `url`. Call this again if it is interrupted.
 
     Raises:
         HistoryError: The import's quads are not known, or are not in this broker. Nothing was changed.
@@ -85,40 +104,83 @@ def undo_import(
         raise HistoryError(f"the import {record.id} could not query the broker, so what it has added is not known")
     lookup = BrokerLookup(client, retry_timeout_s)
     owned = _hash_lines(_read_owned_readings(record))
-    if owned and not _has_any_line(_read_owned_readings(record), lookup):
-        raise HistoryError(f"this broker has no readings of the import {record.id}, which went to {record.destination}")
-    for other in all_records:
-        if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history:
-            owned -= _transfer_shared_lines(record, owned, other, lookup)
+    later_records = _list_later_imports(record, all_records, lookup)
+    if owned and record.read_undo_url() != url:
+        places = (lookup, StoreLookup(_collect_previous_quads(later_records)))
+        if not any(_has_any_line(_read_owned_readings(record), place) for place in places):
+            raise HistoryError(
+                f"this broker has no readings of the import {record.id}, which went to {record.destination}"
+            )
+    record.save_undo_url(url)
+
+    withdrawal = Withdrawal(record, later_records)
+    corrections = list(withdrawal.find_corrections(lookup))
+    send_corrections(corrections, client, retry_timeout_s)
+    withdrawal.update_later_records()
+    for later in later_records:
+        owned -= _transfer_shared_lines(owned, later)
 
     def delete(lines: Sequence[bytes]) -> None:
         for update in build_insert_updates(lines, operation=b"DELETE"):
             send = partial(client.update, update.decode())
             send_with_retries(send, retry_timeout_s, lambda: "run the same command again")
 
-    return _Remover(owned, lookup, delete).remove_readings(record)
+    removed_count = _Remover(owned, withdrawal.kept_quads, lookup, delete).remove_readings(record)
+    return UndoCounts(removed_count, len(corrections))
 
 
-def _transfer_shared_lines(record: ImportRecord, owned: set[int], later: ImportRecord, lookup: QuadLookup) -> set[int]:
-    """Make a later import own the lines of `owned` that it also loaded into this dataset, and return those."""
-    shared = owned.intersection(map(hash, chain.from_iterable(read_readings(later))))
-    if not shared:
-        return shared
-    # One broker can have several addresses, and an import can fail. Its other readings show whether it has arrived.
-    record_hashes = _hash_lines(read_readings(record))
-    has_other_readings = any(_exclude_lines(read_readings(later), record_hashes))
-    if has_other_readings and not _has_any_line(_exclude_lines(read_readings(later), record_hashes), lookup):
-        return set()
-    if later.knows_present_lines:
+def _list_later_imports(
+    record: ImportRecord, all_records: Sequence[ImportRecord], lookup: QuadLookup
+) -> list[ImportRecord]:
+    """Return the imports since `record` that have reached this dataset, and share lines with it or correct any.
+
+    One broker can have several addresses, and an import can fail. So an import counts if one of its other lines is in
+    the dataset, or has been replaced there.
+    """
+    candidates = [
+        other
+        for other in all_records
+        if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history
+    ]
+    record_hashes = _hash_lines(_read_readings(record)) if candidates else set()
+    replaced_quads = _collect_previous_quads([record])
+    later_ids = set()
+    for other in sorted(candidates, key=lambda other: other.last_run_ns, reverse=True):
+        has_corrections = any(other.read_previous_results())
+        if not has_corrections and record_hashes.isdisjoint(map(hash, chain.from_iterable(_read_readings(other)))):
+            continue
+        if not any(_exclude_lines(_read_readings(other), record_hashes)) or any(
+            _has_any_line(_exclude_lines(_read_readings(other), record_hashes), place)
+            for place in (lookup, StoreLookup(replaced_quads))
+        ):
+            later_ids.add(other.id)
+            replaced_quads.extend(_collect_previous_quads([other]))
+    return [other for other in candidates if other.id in later_ids]
+
+
+def _collect_previous_quads(records: Iterable[ImportRecord]) -> Store:
+    store = Store()
+    for record in records:
+        store.extend(quad for result in read_previous_results(record).values() for quad in result.quads)
+    return store
+
+
+def _transfer_shared_lines(owned: set[int], later: ImportRecord) -> set[int]:
+    """Make a later import own the lines of `owned` that it has loaded too, and return those."""
+    shared = owned.intersection(map(hash, chain.from_iterable(_read_readings(later))))
+    if shared and later.knows_present_lines:
         later.save_present_lines(line for line in later.read_present_lines() if hash(line) not in shared)
     return shared
 
 
 class _Remover:
-    """The deletion of an import's quads. `owned` has the hashes of the lines that may be deleted."""
+    """The deletion of an import's quads. `owned` has the hashes of the lines to delete, unless they are in `kept`."""
 
-    def __init__(self, owned: set[int], lookup: QuadLookup, delete: Callable[[Sequence[bytes]], None]) -> None:
+    def __init__(
+        self, owned: set[int], kept: Store, lookup: QuadLookup, delete: Callable[[Sequence[bytes]], None]
+    ) -> None:
         self._owned = owned
+        self._kept = kept
         self._lookup = lookup
         self._delete = delete
         self._subjects_with_other_values: set[object] = set()
@@ -126,14 +188,14 @@ class _Remover:
     def remove_readings(self, record: ImportRecord) -> int:
         """Remove the results and then the observations of an import, and return the number of removed quads."""
         # A quantity that is not an observation's result may describe a sensor, for example its range.
-        result_hashes = {hash(result) for _, result in read_result_links(record)}
+        result_hashes = {hash(result) for _, result in read_result_links(record.open_quads())}
         results = (
             lines
-            for lines in read_readings(record)
+            for lines in _read_readings(record)
             if hash(get_subject(lines)) in result_hashes and not has_observations(lines)
         )
         # The results come first, because an observation keeps its link to a result that stays.
-        observations = filter(has_observations, read_readings(record))
+        observations = filter(has_observations, _read_readings(record))
         return sum(map(self._remove_batch, chain(batch_readings(results), batch_readings(observations))))
 
     def _remove_batch(self, batch: Sequence[list[bytes]]) -> int:
@@ -141,10 +203,10 @@ class _Remover:
         if stored is None:
             return 0
         quads = parse_lines([line for lines in batch for line in lines if hash(line) in self._owned])
-        quads = {line: quad for line, quad in quads.items() if quad in stored}
+        quads = {line: quad for line, quad in quads.items() if quad in stored and quad not in self._kept}
         for quad in quads.values():
             stored.remove(quad)
-        for predicate in _VALUE_PREDICATES:
+        for predicate in (SIMPLE_RESULT, NUMERIC_VALUE):
             self._subjects_with_other_values |= {
                 (quad.subject, quad.graph_name) for quad in stored.quads_for_pattern(None, predicate, None)
             }
@@ -155,7 +217,7 @@ class _Remover:
 
     def _is_needed(self, quad: Quad, remaining: Store) -> bool:
         """Return whether a value that stays would otherwise lack its class, sensor, property, time, unit or link."""
-        if quad.predicate == _HAS_RESULT:
+        if quad.predicate == HAS_RESULT:
             return (quad.object, quad.graph_name) in self._subjects_with_other_values
         if (quad.subject, quad.graph_name) not in self._subjects_with_other_values:
             return False
@@ -165,8 +227,12 @@ class _Remover:
         return is_type or not list(remaining.quads_for_pattern(quad.subject, quad.predicate, None, quad.graph_name))
 
 
+def _read_readings(record: ImportRecord) -> Iterator[list[bytes]]:
+    return read_readings(record.open_quads())
+
+
 def _read_owned_readings(record: ImportRecord) -> Iterator[list[bytes]]:
-    return _exclude_lines(read_readings(record), set(map(hash, record.read_present_lines())))
+    return _exclude_lines(_read_readings(record), set(map(hash, record.read_present_lines())))
 
 
 def _exclude_lines(readings: Iterable[list[bytes]], hashes: Container[int]) -> Iterator[list[bytes]]:
@@ -178,4 +244,4 @@ def _hash_lines(readings: Iterable[list[bytes]]) -> set[int]:
 
 
 def _has_any_line(readings: Iterable[list[bytes]], lookup: QuadLookup) -> bool:
-    return lookup.has_observations() and any(select_stored_lines(readings, lookup))
+    return not lookup.is_empty() and any(select_stored_lines(readings, lookup))

@@ -5,6 +5,8 @@ The broker does not know which file a reading came from. So each import leaves a
 - `record.json` has the fields of `ImportRecord`. It is written last.
 - `parts/` has a copy of the import's part files.
 - `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
+- `previous.jsonl.gz` has a line for each result that the import has replaced: a JSON list of the run's time in
+  nanoseconds, and the result as N-Quads.
 - `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
 - `undone.txt` has those of the IDs that have been undone, and `undo-url.txt` the broker at which an undo has started.
 - `requests.txt` has a line `sent` before each request for a backfill, and a line `answered` after its response.
@@ -33,11 +35,13 @@ from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.local_files import list_local_files
 
 from .resume import ensure_state_folder, short_hash
+from .stored_readings import ImportedQuads
 
 MAX_RECORDS: Final = 1000
 MAX_BYTES: Final = 1 << 30
 _RECORD_FILE: Final = "record.json"
 _PRESENT_FILE: Final = "present.nq.gz"
+_PREVIOUS_FILE: Final = "previous.jsonl.gz"
 _EDITS_FILE: Final = "edits.txt"
 _UNDONE_FILE: Final = "undone.txt"
 _UNDO_URL_FILE: Final = "undo-url.txt"
@@ -132,6 +136,10 @@ class ImportRecord:
         """Open the copy of the import's parts. Raises `PartFilesError`."""
         return NQuadsPartFiles(str(self.folder / "parts"))
 
+    def open_quads(self) -> ImportedQuads:
+        """Open the quads of an import into the dataset. Raises `PartFilesError`."""
+        return ImportedQuads(self.open_parts().read_blocks, self.graph)
+
     @property
     def knows_present_lines(self) -> bool:
         """Whether it is known which of the import's quads were already in the dataset."""
@@ -142,12 +150,30 @@ class ImportRecord:
         with gzip.open(self.folder / _PRESENT_FILE) as lines:
             yield from lines
 
+    def read_present_blocks(self) -> Iterator[bytes]:
+        """Yield the lines of `read_present_lines` in large blocks."""
+        with gzip.open(self.folder / _PRESENT_FILE) as file:
+            while block := file.read(_READ_BYTES):
+                yield block + file.readline()
+
     def save_present_lines(self, lines: Iterable[bytes]) -> None:
         """Replace the list of quads that were already in the dataset. If `lines` raises, nothing changes."""
-        temporary = self.folder / f"{_PRESENT_FILE}.{os.getpid()}"
+        self._replace_compressed_file(_PRESENT_FILE, lines)
+
+    def read_previous_results(self) -> Iterator[tuple[int, str]]:
+        """Yield the time and the N-Quads of each result that the import has replaced."""
+        with suppress(FileNotFoundError), gzip.open(self.folder / _PREVIOUS_FILE) as lines:
+            yield from map(json.loads, lines)
+
+    def save_previous_results(self, results: Iterable[tuple[int, str]]) -> None:
+        """Replace the list of results that the import has replaced."""
+        self._replace_compressed_file(_PREVIOUS_FILE, (f"{json.dumps(result)}\n".encode() for result in results))
+
+    def _replace_compressed_file(self, name: str, lines: Iterable[bytes]) -> None:
+        temporary = self.folder / f"{name}.{os.getpid()}"
         with gzip.open(temporary, "wb", compresslevel=1) as file:
             file.writelines(lines)
-        temporary.replace(self.folder / _PRESENT_FILE)
+        temporary.replace(self.folder / name)
 
     def read_edits(self) -> set[str]:
         """Return the IDs of the import's backfills, apart from those that are recorded as undone."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pyoxigraph import RdfFormat, Store
+from pyoxigraph import RdfFormat
 
 from triplewire.clients.historic.part_files import (
     DownloadFileFunction,
@@ -18,11 +18,14 @@ from triplewire.clients.historic.part_files import (
 )
 from triplewire.clients.sparql import SparqlClient
 
+from .corrections import Correction, send_corrections
 from .online import LoadSummary, OnlineLoader, OnlineLoadSettings
 from .resume import START_POSITION, locate_progress_file
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
+
+    from triplewire.broker.dataset.offline import OfflineRdfLoader
 
 
 _JAVA_FILE_NOT_FOUND = "java.io.FileNotFoundException"
@@ -47,6 +50,7 @@ def load_into_broker(
     url: str,
     settings: OnlineLoadSettings | None = None,
     *,
+    corrections: Sequence[Correction] = (),
     restart: bool = False,
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> LoadSummary:
@@ -54,14 +58,19 @@ def load_into_broker(
 
     See `OnlineLoader.run` for the exceptions.
 
-    `restart` ignores the saved progress. `on_progress` receives the total number of loaded lines.
+    `corrections` are sent first. `restart` ignores the saved progress. `on_progress` receives the total number of
+    loaded lines.
     """
     settings = settings or OnlineLoadSettings()
     destination = url if settings.target_graph is None else f"{url} {settings.target_graph}"
     progress = locate_progress_file(files.directory, files.manifest_hash, destination, os.environ)
     if restart:
         progress.save(START_POSITION)
-    return OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
+    send_corrections(corrections, client, settings.retry_timeout_s)
+    summary = OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
+    if summary.restarted_after_data_loss:
+        send_corrections(corrections, client, settings.retry_timeout_s)
+    return summary
 
 
 def load_into_data_directory(
@@ -71,18 +80,19 @@ def load_into_data_directory(
     engine: str | None = None,
     graph: str | None = None,
     on_progress: Callable[[int], None] = lambda _: None,
-    before_load: Callable[[Store], None] = lambda _: None,
+    before_load: Callable[[OfflineRdfLoader], Sequence[Correction]] = lambda _: (),
 ) -> float:
     """Bulk-load the N-Quads files into the data directory of a stopped broker, and return the seconds taken.
 
     A new directory gets one snapshot. An existing directory gets journal records for the new quads only.
     `on_progress` receives the total number of bytes read. An interrupted load starts from the beginning and
-    gives the same result. `before_load` may read the store while the directory is locked.
+    gives the same result. `before_load` may read the store while the directory is locked, and returns the
+    corrections to apply first.
 
     Raises:
         StoreError: A broker uses the directory, or the directory cannot be written.
         JournalDamaged: The directory's journal is damaged.
-        PartFilesError: The parts cannot be read. Nothing was loaded.
+        PartFilesError: The parts cannot be read. Nothing but the corrections was loaded.
     """
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader
@@ -96,7 +106,7 @@ def load_into_data_directory(
         on_progress(bytes_read)
 
     with OfflineRdfLoader(data, engine) as loader:
-        before_load(loader.store)
+        loader.replace_quads((each.removed_quads, each.added_quads) for each in before_load(loader))
         try:
             source = files.open_concatenated(count_bytes)
             loader.load(source, RdfFormat.N_QUADS, files.directory, graph, may_have_markers=False)

@@ -1,4 +1,4 @@
-"""Finds out which readings of a recorded import a dataset has.
+"""Finds out which readings of an import a dataset has.
 
 A *reading* here is a subject of the class `sosa:Observation` or `qudt:QuantityValue`. Parts keep the lines of a subject
 together, so the dataset is asked for a batch of subjects at a time. The answer goes into a small store, which compares
@@ -11,8 +11,10 @@ observations exist, which costs a small fraction of the load.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby, islice, pairwise
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from io import BytesIO
+from itertools import chain, groupby, islice, pairwise
 from typing import Final, Protocol
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse
@@ -23,7 +25,6 @@ from triplewire.clients.historic.short_mapping.names import QUDT
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
 
-from .import_log import ImportRecord
 from .retries import send_with_retries
 
 _TYPE: Final = NamedNode(f"{RDF}type")
@@ -36,11 +37,19 @@ _SUBJECT_REGEX: Final = re.compile(rb'<([^<>"\s]*)> ')
 _NAMED_GRAPH_REGEX: Final = re.compile(rb'^\S+ \S+ (?:<[^>]*>|".*"\S*) <[^>]*> \.$', re.MULTILINE)
 
 
+@dataclass(frozen=True, slots=True)
+class ImportedQuads:
+    """The N-Quads of an import, in blocks of whole lines that are sorted by subject. `graph` gets the triples."""
+
+    read_blocks: Callable[[], Iterable[bytes]]
+    graph: str | None = None
+
+
 class QuadLookup(Protocol):
     """A reader of the dataset that an import loads into."""
 
-    def has_observations(self) -> bool:
-        """Return whether any graph has an observation."""
+    def is_empty(self) -> bool:
+        """Return True only if there are no readings to look up."""
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[str]:
         """Return the `subjects` that are observations, either in the default graph or in any named graph."""
@@ -57,10 +66,10 @@ class BrokerLookup:
         self._retry_timeout_s = retry_timeout_s
         self._has_answered = False
 
-    def has_observations(self) -> bool:
-        """Query whether any graph has an observation. Raises `ClientError`, as the other methods do."""
+    def is_empty(self) -> bool:
+        """Query whether no graph has an observation. Raises `ClientError`, as the other methods do."""
         pattern = f"?s a {_OBSERVATION}"
-        return bool(self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1"))
+        return not self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1")
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
         """Query which of `subjects` are observations."""
@@ -86,14 +95,14 @@ class BrokerLookup:
 
 
 class StoreLookup:
-    """A `QuadLookup` for the store of a stopped broker."""
+    """A `QuadLookup` for a store in this process, such as that of a stopped broker."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    def has_observations(self) -> bool:
-        """Return whether any graph has an observation."""
-        return next(self._store.quads_for_pattern(None, _TYPE, _OBSERVATION), None) is not None
+    def is_empty(self) -> bool:
+        """Return whether the store has no quads."""
+        return next(iter(self._store), None) is None
 
     def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
         """Return the `subjects` that are observations."""
@@ -115,18 +124,28 @@ def has_observations(lines: Iterable[bytes]) -> bool:
     return any(_OBSERVATION_MARK in line for line in lines)
 
 
-def read_readings(record: ImportRecord) -> Iterator[list[bytes]]:
-    """Yield the lines of each reading of an import, with the graph into which the import has put them."""
-    for _, group in groupby(record.open_parts().read_lines(), key=lambda line: line[: line.find(b" ")]):
+def read_readings(quads: ImportedQuads) -> Iterator[list[bytes]]:
+    """Yield the lines of each reading of an import, with the graph into which the import puts them."""
+    return read_subjects(quads, _is_reading)
+
+
+def _is_reading(lines: list[bytes]) -> bool:
+    text = b"".join(lines)
+    return _OBSERVATION_MARK in text or _RESULT_MARK in text
+
+
+def read_subjects(quads: ImportedQuads, is_wanted: Callable[[list[bytes]], bool]) -> Iterator[list[bytes]]:
+    """Yield the lines of each wanted subject of an import, with the graph into which the import puts them."""
+    all_lines = chain.from_iterable(map(BytesIO, quads.read_blocks()))
+    for _, group in groupby(all_lines, key=lambda line: line[: line.find(b" ")]):
         lines = list(group)
-        text = b"".join(lines)
-        if (_OBSERVATION_MARK in text or _RESULT_MARK in text) and _SUBJECT_REGEX.match(text):
-            yield lines if record.graph is None else [_add_graph(line, record.graph) for line in lines]
+        if is_wanted(lines) and _SUBJECT_REGEX.match(lines[0]):
+            yield lines if quads.graph is None else [_add_graph(line, quads.graph) for line in lines]
 
 
-def read_result_links(record: ImportRecord) -> Iterator[tuple[bytes, bytes]]:
+def read_result_links(quads: ImportedQuads) -> Iterator[tuple[bytes, bytes]]:
     """Yield each observation of an import with its result, both in angle brackets."""
-    for block in record.open_parts().read_blocks():
+    for block in quads.read_blocks():
         yield from _RESULT_LINK_REGEX.findall(block)
 
 
@@ -135,27 +154,27 @@ def get_subject(lines: Sequence[bytes]) -> bytes:
     return lines[0].partition(b" ")[0]
 
 
-def select_shared_readings(record: ImportRecord, lookup: QuadLookup) -> Iterator[list[bytes]]:
+def select_shared_readings(quads: ImportedQuads, lookup: QuadLookup) -> Iterator[list[bytes]]:
     """Yield the observations of an import that the dataset has too, perhaps with other quads, and their results."""
-    if not lookup.has_observations():
+    if not has_observations(quads.read_blocks()) or lookup.is_empty():
         return
     subjects: set[bytes] = set()
-    observations = _list_observations(record)
+    observations = _list_observations(quads)
     while batch := list(islice(observations, _SUBJECTS_PER_BATCH)):
         for in_named_graphs in {is_in_named_graph for _, is_in_named_graph in batch}:
             iris = lookup.find_observations([iri for iri, _ in batch], in_named_graphs=in_named_graphs)
             subjects.update(f"<{iri}>".encode() for iri in iris)
     if subjects:
-        subjects |= {result for observation, result in read_result_links(record) if observation in subjects}
-        yield from (lines for lines in read_readings(record) if get_subject(lines) in subjects)
+        subjects |= {result for observation, result in read_result_links(quads) if observation in subjects}
+        yield from read_subjects(quads, lambda lines: get_subject(lines) in subjects)
 
 
-def _list_observations(record: ImportRecord) -> Iterator[tuple[str, bool]]:
+def _list_observations(quads: ImportedQuads) -> Iterator[tuple[str, bool]]:
     """Yield the IRI of each observation, and whether it goes into a named graph. Other lines are not looked at."""
-    for block in record.open_parts().read_blocks():
+    for block in quads.read_blocks():
         for before, after in pairwise(block.split(_OBSERVATION_MARK)):
             if match := _SUBJECT_REGEX.fullmatch(before.rpartition(b"\n")[2] + b"> "):
-                yield match[1].decode(), record.graph is not None or after.startswith(b"<")
+                yield match[1].decode(), quads.graph is not None or after.startswith(b"<")
 
 
 def _add_graph(line: bytes, graph: str) -> bytes:

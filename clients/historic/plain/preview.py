@@ -35,7 +35,7 @@ from .record_fields import flatten_record, format_cell, format_column_name
 from .rows import SourceReader, SourceRow
 
 MAX_CHECKED_VALUES: Final = 200_000
-_MAX_KEPT_QUADS: Final = 1000
+MAX_KEPT_QUADS: Final = 1000
 _MAX_ROW_TEXT_CHARS: Final = 80
 _IN_REGISTER: Final = f"<{IN_REGISTER}>"
 _UNIT: Final = "<http://qudt.org/schema/qudt/unit>"
@@ -107,7 +107,7 @@ def _strip_syntax(term: str) -> str:
 
 
 def preview_files(
-    mapping: MappingPlan, *, max_values: int = MAX_CHECKED_VALUES, max_quads: int = _MAX_KEPT_QUADS
+    mapping: MappingPlan, *, max_values: int = MAX_CHECKED_VALUES, max_quads: int = MAX_KEPT_QUADS
 ) -> ImportPreview:
     """Map the rows of each source until they have `max_values` cells with values, and estimate the rest by its size.
 

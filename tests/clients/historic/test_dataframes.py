@@ -16,6 +16,7 @@ from pyspark.errors import AnalysisException
 from support.plain_mapping import map_rows
 from support.spark import s3_settings
 
+from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic import load_quads, map_to_quads
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import run_mapping
@@ -227,6 +228,15 @@ def test_quads_are_loaded_only_if_all_are_valid(spark, fake):
         ("urn:o", "urn:g"),
         ("a <b> .", "urn:g"),
     }
+
+
+def test_loaded_quads_replace_the_result_of_an_observation(spark, fake):
+    sosa = "http://www.w3.org/ns/sosa/"
+    pairs = f"('<{RDF}type>', '<{sosa}Observation>'), ('<{sosa}hasSimpleResult>', :value)"
+    for value in ('"wrong"', '"right"'):
+        quads = spark.sql(f"SELECT '<urn:o>' subject, * FROM VALUES {pairs} AS t(predicate, object)", {"value": value})
+        load_quads(quads, fake.http, graph="urn:g")
+    assert {quad.object.value for quad in fake.store} == {f"{sosa}Observation", "right"}
 
 
 @pytest.mark.parametrize("collation", ["UTF8_LCASE", "UNICODE_CI", "UTF8_BINARY_RTRIM"])

@@ -11,6 +11,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import httpx
 import pytest
+from pyoxigraph import Store
 from support.secured import SecuredBroker
 from support.spreadsheets import write_spreadsheet
 from support.waiting import wait_until
@@ -158,3 +159,21 @@ def test_merged_series_of_a_json_file_get_a_warning(tmp_path):
     rooms = [{"room": room, "rows": [{"t": f"2024-05-0{room}", "v": 1.5}]} for room in (1, 2)]
     (tmp_path / "a.json").write_text(json.dumps(rooms))
     assert "iterator" in preview_upload(tmp_path / "a.json", DraftCorrections())["warning"]
+
+
+@pytest.mark.parametrize(
+    "headers", [("Temp (\u00b0C)",) * 2, ("Temp", "Temp"), ("Temp (\u00b0F)", "Temp (\u00b0C)"), ("Temp (K)", "Temp")]
+)
+def test_removals_let_a_corrected_file_replace_the_results(tmp_path, headers):
+    def import_file(store, header, values):
+        rows = "".join(f"2024-07-15T10:0{minute}:00Z,{value}\n" for minute, value in enumerate(values))
+        (tmp_path / "a.csv").write_text(f"time,{header}\n{rows}", encoding="utf-8")
+        preview = preview_upload(tmp_path / "a.csv", DraftCorrections(), with_updates=True)
+        for removal, update in zip(preview["removals"], preview["updates"], strict=True):
+            store.update(f"{removal} ;\n{update}")
+
+    corrected, fresh = Store(), Store()
+    import_file(corrected, headers[0], [115.5, 120.5])
+    for store in (corrected, fresh, corrected):
+        import_file(store, headers[1], [11.5, 12.5])
+    assert set(corrected) == set(fresh)

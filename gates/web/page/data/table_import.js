@@ -159,6 +159,8 @@ export class TableImport {
 
   async importFile() {
     let addedCount = 0;
+    let removedCount = 0;
+    let mayDelete = true;
     let hasStarted = false;
     this.controls.inert = true;
     try {
@@ -173,9 +175,16 @@ export class TableImport {
       hasStarted = true;
       for (const [index, update] of preview.updates.entries()) {
         this.status.show(`Importing… ${Math.round((100 * index) / preview.updates.length)}%`);
-        addedCount += (await sendUpdate(update)).added ?? 0;
+        const removal = preview.removals?.[index];
+        let counts = removal && mayDelete ? await sendIfPermitted(`${removal} ;\n${update}`) : null;
+        if (removal && !counts) mayDelete = false;
+        counts ??= await sendUpdate(update);
+        addedCount += counts.added ?? 0;
+        if (removal) removedCount += counts.removed ?? 0;
       }
-      const effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
+      let effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
+      if (removedCount) effect += `, which replace ${pluralize(removedCount, "triple")} with other values`;
+      if (!mayDelete) effect += ". You may only add data, so any other values of these readings remain";
       if (preview.comparison) this.showPreview({ ...preview, comparison: null });
       this.status.show(`${describeCount(preview)} imported: ${effect}.`);
       this.setImported(true);
@@ -186,6 +195,7 @@ export class TableImport {
     } finally {
       this.controls.inert = false;
       this.preview.updates = null;
+      this.preview.removals = null;
     }
     this.onImported();
   }
@@ -259,3 +269,13 @@ const importCommand = file =>
   `triplewire import ${quotePath(file.name)} --mapping ${MAPPING_FILE_NAME} --url ${quoteForShell(brokerUrl)}`;
 const quotePath = name => quoteForShell(name.startsWith("-") ? `./${name}` : name);
 const quoteForShell = text => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+/** Send an update, and return its counts, or null if the user lacks a right for it. */
+async function sendIfPermitted(update) {
+  try {
+    return await sendUpdate(update);
+  } catch (error) {
+    if (error.status === 403) return null;
+    throw error;
+  }
+}

@@ -1,0 +1,182 @@
+"""The last stage of an import into the dataset: the checks before the load, the load itself, and its summary."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.runtime.system import measure_available_bytes
+from triplewire.clients.commands.common import format_count, warn_of_expired_times
+from triplewire.clients.commands.status import fetch_health
+from triplewire.clients.historic.loading.corrections import Correction, Overlap, compare_with_dataset
+from triplewire.clients.historic.loading.import_log import ImportOrigin
+from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
+from triplewire.clients.historic.loading.online import RETENTION_RAN_WARNING, OnlineLoadSettings
+from triplewire.clients.historic.loading.stored_readings import BrokerLookup, ImportedQuads, QuadLookup, StoreLookup
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
+from triplewire.clients.historic.plain.evaluation import format_quad
+from triplewire.clients.historic.plain.preview import ImportPreview
+
+from .options import LoadDestination, LoadPacingOptions, SparkOptions
+from .progress import progress_bar
+from .recording import ImportRecorder
+from .terminal import print_warning
+
+if TYPE_CHECKING:
+    from triplewire.broker.dataset.offline import OfflineRdfLoader
+
+_MEMORY_BYTES_PER_QUAD: Final = 450
+_MIN_CHECKED_MEMORY_BYTES: Final = 50_000_000
+
+
+def load_into_dataset(
+    directory: str,
+    destination: LoadDestination,
+    pace: LoadPacingOptions,
+    spark: SparkOptions,
+    origin: ImportOrigin | None = None,
+) -> None:
+    """Load the parts in `directory`, with a progress bar and a final summary on standard error.
+
+    With an `origin`, the load is an import: it corrects the results of observations, and can be undone.
+
+    Raises:
+        ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
+    """
+    files = open_part_files(directory, spark.start_session)
+    if files.has_points:
+        raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
+    with destination.create_recorder(origin or ImportOrigin()) as recorder:
+        load = _DatasetLoad(files, destination, None if origin is None else recorder)
+        if destination.data is None:
+            load.load_into_running_broker(pace)
+        else:
+            load.load_into_stopped_broker(destination.data)
+
+
+class _DatasetLoad:
+    """One run of a load. Without a `recorder`, it only adds quads."""
+
+    def __init__(self, files: NQuadsPartFiles, destination: LoadDestination, recorder: ImportRecorder | None) -> None:
+        self._files = files
+        self._destination = destination
+        self._recorder = recorder
+        self._overlap = Overlap()
+
+    def load_into_running_broker(self, pace: LoadPacingOptions) -> None:
+        destination = self._destination
+        settings = OnlineLoadSettings(
+            chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=destination.graph
+        )
+        with destination.create_client() as client:
+            self._compare_and_record(BrokerLookup(client, pace.retry_timeout_s))
+            if self._estimate_memory_bytes() >= _MIN_CHECKED_MEMORY_BYTES:
+                with suppress(ClientError):  # Another server, or a secure broker, does not report its memory.
+                    health = fetch_health(destination.url, destination.access)
+                    self._check_memory(health.get("dataset", {}).get("free_memory_bytes"))
+            with progress_bar("loading", self._files.total_lines, "quads") as on_progress:
+                summary = load_into_broker(
+                    self._files,
+                    client,
+                    destination.url,
+                    settings,
+                    corrections=self._overlap.corrections,
+                    restart=pace.restart_from_beginning,
+                    on_progress=on_progress,
+                )
+        if summary.restarted_after_data_loss:
+            _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
+        text = (
+            f"{summary.sent_line_count:,} quads loaded in {_format_rate(summary.sent_line_count, summary.duration_s)}"
+        )
+        if summary.previously_loaded_line_count:
+            text += f"; {summary.previously_loaded_line_count:,} were loaded before"
+        self._print_summary(text)
+        warn_of_expired_times(client.expired_time_count)
+        if summary.retention_may_have_run:
+            _print_status(f"warning: {RETENTION_RAN_WARNING}")
+
+    def load_into_stopped_broker(self, data: Path) -> None:
+        def prepare(loader: OfflineRdfLoader) -> Sequence[Correction]:
+            self._compare_and_record(StoreLookup(loader.store))
+            self._check_memory(None if loader.is_on_disk else measure_available_bytes())
+            return self._overlap.corrections
+
+        files, destination = self._files, self._destination
+        with progress_bar("loading", files.total_bytes, "bytes") as on_progress:
+            seconds = load_into_data_directory(
+                files,
+                data,
+                engine=destination.engine,
+                graph=destination.graph,
+                on_progress=on_progress,
+                before_load=prepare,
+            )
+        self._print_summary(
+            f"{files.total_lines:,} quads loaded into {data} in {_format_rate(files.total_lines, seconds)}"
+        )
+
+    def _compare_and_record(self, lookup: QuadLookup) -> None:
+        if self._recorder is None:
+            return
+        overlap = None
+        try:
+            overlap = compare_with_dataset(ImportedQuads(self._files.read_blocks, self._destination.graph), lookup)
+        except ConnectionLost:
+            raise
+        except (ClientError, SyntaxError) as error:
+            print_warning(
+                f"the observations cannot be compared with the dataset, so other values of them will stay, and the "
+                f"import cannot be undone: {error}"
+            )
+        else:
+            self._overlap = overlap
+        self._recorder.start_load(self._files, self._destination.graph, lookup, overlap)
+
+    def _estimate_memory_bytes(self) -> int:
+        return (self._files.total_lines - self._overlap.present_line_count) * _MEMORY_BYTES_PER_QUAD
+
+    def _check_memory(self, free_bytes: int | None) -> None:
+        needed_bytes = self._estimate_memory_bytes()
+        if free_bytes is not None and needed_bytes > free_bytes:
+            print_warning(
+                f"this import needs about {needed_bytes / 1e9:,.1f} GB of the broker's memory, but only "
+                f"{free_bytes / 1e9:,.1f} GB are free. Press Ctrl+C, and import the readings with --history, or use "
+                'store.engine = "disk"'
+            )
+
+    def _print_summary(self, text: str) -> None:
+        _print_status(text)
+        if count := len(self._overlap.corrections):
+            _print_status(f"replaced the result of {format_count(count, 'observation')}")
+
+
+def print_expected_corrections(preview: ImportPreview, destination: LoadDestination) -> None:
+    """Print how many stored results an import of the previewed quads would replace, or why that is unknown."""
+    if destination.data is not None:
+        if destination.data.exists():
+            _print_status("note: the broker is stopped, so the results that the import would replace are not counted")
+        return
+    lines = sorted(f"{format_quad(quad)}\n".encode() for quad in preview.quads)
+    quads = ImportedQuads(lambda: [b"".join(lines)], destination.graph)
+    try:
+        with destination.create_client(retries=0) as client:
+            count = len(compare_with_dataset(quads, BrokerLookup(client, 0)).corrections)
+    except ClientError as error:
+        _print_status(f"note: the results that the import would replace are not counted: {error}")
+        return
+    if count:
+        scope = "" if preview.is_complete else ", among the first readings alone"
+        _print_status(f"the import would replace the result of {format_count(count, 'observation')}{scope}")
+
+
+def _format_rate(lines: int, seconds: float) -> str:
+    return f"{seconds:.1f} s ({lines / max(seconds, 1e-9):,.0f}/s)"
+
+
+def _print_status(text: str) -> None:
+    print(text, file=sys.stderr)

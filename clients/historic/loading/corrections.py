@@ -1,0 +1,223 @@
+"""Finds the stored results that an import corrects, and replaces them.
+
+An observation has one *result*: its `sosa:hasSimpleResult`, and its link to a quantity with that quantity's class,
+number and unit. If an import contradicts any of these quads, its result replaces the whole stored one. Otherwise the
+import only adds. All other quads of the observation stay.
+
+Corrections are sent before the parts. Each one deletes the old result and inserts the new one in the same update, so
+an observation never has two results or none. They are computed from the dataset, so a resumed import finds those that
+remain.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from io import BytesIO
+from itertools import chain
+from typing import Final, TypeAlias
+
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store, Triple
+
+from triplewire.broker.values.namespaces import RDF
+from triplewire.clients.historic.lexical import SOSA
+from triplewire.clients.historic.short_mapping.names import QUDT
+from triplewire.clients.sparql import SparqlClient
+
+from .insert_data import build_insert_updates
+from .retries import send_with_retries
+from .stored_readings import (
+    ImportedQuads,
+    QuadLookup,
+    batch_readings,
+    fetch_subjects,
+    get_subject,
+    parse_lines,
+    read_result_links,
+    read_subjects,
+    select_shared_readings,
+)
+
+HAS_RESULT: Final = NamedNode(f"{SOSA}hasResult")
+SIMPLE_RESULT: Final = NamedNode(f"{SOSA}hasSimpleResult")
+NUMERIC_VALUE: Final = NamedNode(f"{QUDT}numericValue")
+_UNIT: Final = NamedNode(f"{QUDT}unit")
+_QUANTITY_CLASS: Final = (NamedNode(f"{RDF}type"), NamedNode(f"{QUDT}QuantityValue"))
+_SINGLE_VALUED_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE, _UNIT)
+_OBSERVATIONS_PER_QUERY: Final = 1000
+_CORRECTIONS_PER_UPDATE: Final = 50
+
+Observation: TypeAlias = tuple[NamedNode | BlankNode | Triple, NamedNode | BlankNode | DefaultGraph]
+"""The subject of an observation, and the graph that has it."""
+Result: TypeAlias = frozenset[Quad]
+"""The quads of an observation's result. Their literals have the form in which a store returns them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Correction:
+    """The replacement of an observation's result."""
+
+    observation: Observation
+    old: Result
+    new: Result
+
+    @property
+    def added_quads(self) -> Result:
+        """The quads to insert."""
+        return self.new - self.old
+
+    @property
+    def removed_quads(self) -> Result:
+        """The quads to delete. An unlinked quantity can belong to others too, unless its IRI says whose it is."""
+        subject = self.observation[0]
+        kept_subjects = {subject, *(quad.subject for quad in self.new)}
+        own_quantity = _name_as_result(subject)
+        return frozenset(
+            quad
+            for quad in self.old - self.new
+            if quad.subject in kept_subjects or _name_as_result(quad.subject) == own_quantity
+        )
+
+
+def _name_as_result(subject: object) -> str:
+    """Return a text that is equal for an observation of a short mapping and for its quantity."""
+    return str(subject).replace("observation/", "result/")
+
+
+@dataclass(slots=True)
+class Overlap:
+    """The lines of an import that the dataset has already, and the results that the import corrects."""
+
+    corrections: list[Correction] = field(default_factory=list)
+    present_line_count: int = 0
+    _compressed_blocks: list[bytes] = field(default_factory=list)
+
+    def add_present_lines(self, lines: Sequence[bytes]) -> None:
+        """Remember lines that the dataset has."""
+        self._compressed_blocks.append(zlib.compress(b"".join(lines), level=1))
+        self.present_line_count += len(lines)
+
+    def read_present_lines(self) -> Iterator[bytes]:
+        """Yield the lines that the dataset has."""
+        for block in self._compressed_blocks:
+            yield from BytesIO(zlib.decompress(block))
+
+
+def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup) -> Overlap:
+    """Find out what the dataset has of an import's observations.
+
+    Raises:
+        ClientError: The broker did not answer a query.
+        SyntaxError: A line of the import is invalid.
+    """
+    overlap = Overlap()
+    differing_subjects: set[bytes] = set()
+    for batch in batch_readings(select_shared_readings(quads, lookup)):
+        if (stored := fetch_subjects(batch, lookup)) is not None:
+            quad_by_line = parse_lines(list(chain.from_iterable(batch)))
+            overlap.add_present_lines([line for line, quad in quad_by_line.items() if quad in stored])
+            differing_subjects.update(_find_differing_subjects(stored, quad_by_line.values()))
+    if differing_subjects:
+        differing_subjects |= {subject for subject, result in read_result_links(quads) if result in differing_subjects}
+        imported_results = read_results(quads, differing_subjects)
+        for observation, old in fetch_results(imported_results, lookup):
+            new = imported_results.get(observation, frozenset())
+            if _contradicts(new, old):
+                overlap.corrections.append(Correction(observation, old, new))
+    return overlap
+
+
+def _find_differing_subjects(stored: Store, imported_quads: Iterable[Quad]) -> set[bytes]:
+    """Return the subjects for which `stored` has a part of a result that the import lacks. This empties `stored`."""
+    for quad in imported_quads:
+        stored.remove(quad)
+    return {
+        str(quad.subject).encode()
+        for predicate in _SINGLE_VALUED_PREDICATES
+        for quad in stored.quads_for_pattern(None, predicate, None)
+    }
+
+
+def _contradicts(new: Result, old: Result) -> bool:
+    stated = {(quad.subject, quad.predicate) for quad in new}
+    return any((quad.subject, quad.predicate) in stated for quad in old - new)
+
+
+def apply_result(old: Result, new: Result) -> Result:
+    """Return the result that an observation has after `new` is imported over `old`."""
+    return new if _contradicts(new, old) else old | new
+
+
+def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:
+    """Return the results that an import gives to the observations `subjects`, which are in angle brackets."""
+    needed_subjects = {*subjects, *(result for subject, result in read_result_links(quads) if subject in subjects)}
+    marks = [f" {predicate} ".encode() for predicate in (*_SINGLE_VALUED_PREDICATES, _QUANTITY_CLASS[1])]
+    store = Store()
+    for batch in batch_readings(read_subjects(quads, lambda lines: get_subject(lines) in needed_subjects)):
+        lines = [line for line in chain.from_iterable(batch) if any(mark in line for mark in marks)]
+        store.load(b"".join(lines), RdfFormat.N_QUADS)
+    return _extract_results(store)
+
+
+def fetch_results(observations: Iterable[Observation], lookup: QuadLookup) -> Iterator[tuple[Observation, Result]]:
+    """Yield the stored result of each of `observations` that has one. Raises `ClientError`."""
+    wanted = dict.fromkeys(observations)
+    for in_named_graphs in (False, True):
+        subjects = _list_iris(
+            subject for subject, graph in wanted if isinstance(graph, DefaultGraph) != in_named_graphs
+        )
+        for start in range(0, len(subjects), _OBSERVATIONS_PER_QUERY):
+            store = Store()
+            find_quads = partial(lookup.find_quads, in_named_graphs=in_named_graphs)
+            store.extend(find_quads(subjects[start : start + _OBSERVATIONS_PER_QUERY]))
+            if quantities := _list_iris(link.object for link in store.quads_for_pattern(None, HAS_RESULT, None)):
+                store.extend(find_quads(quantities))
+            yield from (item for item in _extract_results(store).items() if item[0] in wanted)
+
+
+def _list_iris(terms: Iterable[object]) -> list[str]:
+    return sorted({term.value for term in terms if isinstance(term, NamedNode)})
+
+
+def _extract_results(store: Store) -> dict[Observation, Result]:
+    """Group the quads of results by observation. Blank nodes are left out, because DELETE DATA cannot name them."""
+    quads_by_observation: defaultdict[Observation, list[Quad]] = defaultdict(list)
+    for quad in filter(_can_be_deleted, store.quads_for_pattern(None, SIMPLE_RESULT, None)):
+        quads_by_observation[quad.subject, quad.graph_name].append(quad)
+    for link in store.quads_for_pattern(None, HAS_RESULT, None):
+        if not isinstance(link.object, NamedNode):
+            continue
+        quantity = list(filter(_describes_quantity, store.quads_for_pattern(link.object, None, None, link.graph_name)))
+        if any(quad.predicate == NUMERIC_VALUE for quad in quantity):
+            quads_by_observation[link.subject, link.graph_name] += [link, *quantity]
+    return {observation: frozenset(quads) for observation, quads in quads_by_observation.items()}
+
+
+def _can_be_deleted(quad: Quad) -> bool:
+    return isinstance(quad.object, NamedNode | Literal)
+
+
+def _describes_quantity(quad: Quad) -> bool:
+    if quad.predicate in (NUMERIC_VALUE, _UNIT):
+        return _can_be_deleted(quad)
+    return (quad.predicate, quad.object) == _QUANTITY_CLASS
+
+
+def send_corrections(corrections: Sequence[Correction], client: SparqlClient, retry_timeout_s: float) -> None:
+    """Replace results in a running broker. Sending a correction again changes nothing. Raises `ClientError`."""
+    for start in range(0, len(corrections), _CORRECTIONS_PER_UPDATE):
+        batch = corrections[start : start + _CORRECTIONS_PER_UPDATE]
+        removed_lines = format_lines(quad for correction in batch for quad in correction.removed_quads)
+        added_lines = format_lines(quad for correction in batch for quad in correction.added_quads)
+        operations = build_insert_updates(removed_lines, operation=b"DELETE") + build_insert_updates(added_lines)
+        if operations:
+            send = partial(client.update, b" ;\n".join(operations).decode())
+            send_with_retries(send, retry_timeout_s, lambda: "run the same command again")
+
+
+def format_lines(quads: Iterable[Quad]) -> list[bytes]:
+    """Return quads as lines of N-Quads."""
+    return [f"{quad} .\n".encode() for quad in quads]

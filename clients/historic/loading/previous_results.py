@@ -1,0 +1,132 @@
+"""Works out which results the observations would have without one import, so that its corrections can be undone.
+
+The record of an import keeps the *previous result* of each observation that the import has corrected. To withdraw an
+import, the later imports of that observation are replayed over its previous result. That gives the result which the
+dataset should have, and the previous results which those later imports should keep.
+
+A result with a quad that none of these imports knows has been changed by someone else. The replay ends there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from pyoxigraph import RdfFormat, Store, parse
+
+from .corrections import (
+    HAS_RESULT,
+    SIMPLE_RESULT,
+    Correction,
+    Observation,
+    Result,
+    apply_result,
+    fetch_results,
+    format_lines,
+    read_results,
+)
+from .import_log import ImportRecord
+from .stored_readings import ImportedQuads, QuadLookup
+
+
+@dataclass(frozen=True, slots=True)
+class PreviousResult:
+    """A result that an import has replaced in the run at `time_ns`."""
+
+    quads: Result
+    time_ns: int
+
+
+def read_previous_results(record: ImportRecord) -> dict[Observation, PreviousResult]:
+    """Return the results that an import has replaced."""
+    results = {}
+    for time_ns, text in record.read_previous_results():
+        quads = frozenset(parse(text, RdfFormat.N_QUADS))
+        for quad in quads:
+            if quad.predicate in (SIMPLE_RESULT, HAS_RESULT):
+                results[quad.subject, quad.graph_name] = PreviousResult(quads, time_ns)
+    return results
+
+
+def save_previous_results(record: ImportRecord, results: Iterable[PreviousResult]) -> None:
+    """Replace the results that an import has replaced."""
+    record.save_previous_results(
+        (result.time_ns, b"".join(format_lines(result.quads)).decode()) for result in results if result.quads
+    )
+
+
+@dataclass(slots=True)
+class _LaterImport:
+    record: ImportRecord
+    previous_results: dict[Observation, PreviousResult]
+    results: dict[Observation, Result]
+
+    def find_time_ns(self, observation: Observation) -> int:
+        """Return when the import has set the result of an observation. A repeated import does that more than once."""
+        previous = self.previous_results.get(observation)
+        return self.record.last_run_ns if previous is None else previous.time_ns
+
+
+class Withdrawal:
+    """The replay of `later_records` without `record`, for all corrected observations, or only for `observations`.
+
+    Attributes:
+        kept_quads: The quads of the results that remain, whoever has added them to the dataset.
+    """
+
+    def __init__(
+        self,
+        record: ImportRecord,
+        later_records: Sequence[ImportRecord],
+        observations: Collection[Observation] | None = None,
+    ) -> None:
+        self.kept_quads = Store()
+        self._later_imports: list[_LaterImport] = []
+        self._final_results: dict[Observation, Result] = {}
+        self._known_quads: dict[Observation, Result] = {}
+        previous_results = read_previous_results(record)
+        later_previous_results = [read_previous_results(other) for other in later_records]
+        corrected = set(previous_results).union(*later_previous_results)
+        if observations is not None:
+            corrected.intersection_update(observations)
+        if not corrected:
+            return
+        subjects = {str(subject).encode() for subject, _ in corrected}
+        for other, results in zip(later_records, later_previous_results, strict=True):
+            self._later_imports.append(_LaterImport(other, results, read_results(other.open_quads(), subjects)))
+        present_results = read_results(ImportedQuads(record.read_present_blocks), subjects)
+        for observation, result in read_results(record.open_quads(), subjects).items():
+            if observation in corrected:
+                unchanged = PreviousResult(present_results.get(observation, frozenset()), record.created_ns)
+                self._replay(observation, result, previous_results.get(observation, unchanged))
+
+    def _replay(self, observation: Observation, withdrawn: Result, start: PreviousResult) -> None:
+        result = start.quads
+        known_quads = result | withdrawn
+        for later in sorted(self._later_imports, key=lambda later: later.find_time_ns(observation)):
+            time_ns = later.find_time_ns(observation)
+            if observation not in later.results or time_ns < start.time_ns:
+                continue
+            previous = later.previous_results.get(observation)
+            if previous is not None and not previous.quads <= known_quads:
+                later.previous_results[observation] = PreviousResult(previous.quads - (withdrawn - result), time_ns)
+                return
+            later.previous_results[observation] = PreviousResult(result, time_ns)
+            known_quads |= later.results[observation]
+            result = apply_result(result, later.results[observation])
+        self._final_results[observation] = result
+        self._known_quads[observation] = known_quads
+        self.kept_quads.extend(result)
+
+    def find_corrections(self, lookup: QuadLookup) -> Iterator[Correction]:
+        """Yield the changes to the dataset. A result that someone else has changed or deleted is left alone."""
+        for observation, stored in fetch_results(self._final_results, lookup):
+            result = self._final_results[observation]
+            if stored != result and stored <= self._known_quads[observation]:
+                yield Correction(observation, stored, result)
+
+    def update_later_records(self) -> None:
+        """Save the previous results that the later imports have without the withdrawn one."""
+        for later in self._later_imports:
+            if later.results:
+                save_previous_results(later.record, later.previous_results.values())

@@ -1,0 +1,232 @@
+"""Tests that a corrected file corrects the observations, and that an undo restores them."""
+
+import re
+from pathlib import Path
+from random import Random
+
+import pytest
+from support.examples import slow_after
+from support.import_site import MAPPING, SOSA, TARGETS
+from support.running import RunningBroker
+from support.subscriber import Subscriber, bag, fold, values
+
+from triplewire.clients import SparqlClient, cli
+from triplewire.clients.commands.history import dataset_load
+from triplewire.clients.historic.loading import corrections
+
+QUDT = "http://qudt.org/schema/qudt/"
+RESULTS = f"{SOSA} SELECT * {{ ?o sosa:hasSimpleResult ?value ; sosa:hasResult/<{QUDT}numericValue> ?number }}"
+PROVISIONAL = {("lab", 8): 115, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): -999}
+VALIDATED = {("lab", 8): 11.5, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): 21, ("hall", 10): 22}
+UNITS = {"utc": "DEG_F", "celsius": "DEG_C", "plain": None}
+
+
+def write_readings(name, readings):
+    rows = "".join(f"{room},2024-07-01 {hour:02}:00,{value}\n" for (room, hour), value in readings.items())
+    Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
+
+
+@pytest.fixture(autouse=True)
+def files(site):
+    write_readings("provisional", PROVISIONAL)
+    write_readings("validated", VALIDATED)
+    Path("celsius.toml").write_text(MAPPING.format(zone="UTC", unit=', unit = "°C"'), encoding="utf-8")
+    Path("plain.toml").write_text(MAPPING.format(zone="UTC", unit=""))
+
+
+def count_replaced(output):
+    return sum(map(int, re.findall(r"replaced? the result of (\d+)", output)))
+
+
+@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=[pytest.mark.slow, pytest.mark.promise])])
+def test_validated_file_replaces_the_provisional_one_until_it_is_undone(
+    site, site_broker, engine, tmp_path_factory, monkeypatch
+):
+    expected = site.compute_result([("validated", "utc")])
+    site.clear()
+    if engine == "spark":
+        site.use_spark(tmp_path_factory, monkeypatch)
+    site.import_file("provisional", "utc")
+    provisional = site.read_all()
+    site.import_file("validated", "utc", "--dry-run")
+    assert (count_replaced(site.output), site.read_all()) == (2, provisional)
+
+    with Subscriber(site_broker.ws) as subscriber, Subscriber(site_broker.ws) as fresh:
+        first = subscriber.subscribe(RESULTS)
+        site.import_file("validated", "utc")
+        changes = [message["notification"] for message in subscriber.all_so_far()]
+        assert fold([first, *changes]) == bag(fresh.subscribe(RESULTS)["addedResults"])
+    assert (count_replaced(site.output), site.read_all()) == (2, expected)
+    correction = [
+        sorted(float(row["number"]) for row in values(changes[0][key])) for key in ("removedResults", "addedResults")
+    ]
+    assert correction == [[-999, 115], [11.5, 21]]
+
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    assert site.read_all() == provisional
+
+
+def test_triples_of_others_and_of_other_graphs_stay(site):
+    site.import_file("provisional", "utc", *TARGETS["graph"])
+    site.import_file("provisional", "utc")
+    before = site.read_all()
+    remarks = f'{SOSA} INSERT {{ ?o <urn:flag> "odd" ; sosa:hasResult <urn:photo>, [] . ?r <urn:error> 1 }}'
+    site.client.update(f"{remarks} WHERE {{ ?o sosa:hasSimpleResult 115e0 ; sosa:hasResult ?r }}")
+    others = site.read_all() - before | {quad for quad in before if quad[3] == "<urn:g>"}
+    site.import_file("validated", "utc")
+    assert count_replaced(site.output) == 2
+    assert others <= site.read_all()
+
+
+def test_undo_keeps_a_value_that_someone_else_has_set_since(site):
+    site.import_file("provisional", "plain")
+    site.import_file("validated", "plain")
+    result = "?o sosa:hasSimpleResult"
+    site.client.update(f"{SOSA} DELETE {{ {result} 21e0 }} INSERT {{ {result} 7e0 }} WHERE {{ {result} 21e0 }}")
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    assert sorted(row["v"] for row in site.client.rows(f"{SOSA} SELECT ?v {{ {result} ?v }}")) == [7, 12, 20, 115]
+
+
+def test_parts_that_are_loaded_later_and_again_replace_the_results(site):
+    results = {name: site.compute_result([(name, "utc")]) for name in ("provisional", "validated")}
+    site.clear()
+    for name in results:
+        assert cli.run(["import", f"{name}.csv", "--mapping", "utc.toml", "--no-spark", "--out", name]) == 0
+    for name in ("validated", "provisional", "validated"):  # The last load finds that all its lines were sent.
+        assert site.run("parts", name) == 0
+    assert site.read_all() == results["validated"]
+
+
+@pytest.mark.parametrize("command", ["import", "undo"])
+@pytest.mark.parametrize("last_update", [1, 2, 3])
+def test_interrupted_command_leaves_one_result_and_can_be_repeated(site, monkeypatch, command, last_update):
+    expected = site.compute_result([("validated", "utc")])
+    site.clear()
+    site.import_file("provisional", "utc")
+    provisional = site.read_all()
+    arguments = ["validated.csv", "--mapping", "utc.toml", "--no-spark"]
+    if command == "undo":
+        site.import_file("validated", "utc")
+        arguments = ["undo", site.list_ids()[-1]]
+    update, sent = SparqlClient.update, []
+
+    def update_and_stop(client, text):
+        sent.append(update(client, text))
+        if len(sent) == last_update:
+            raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(corrections, "_CORRECTIONS_PER_UPDATE", 1)
+        patch.setattr(SparqlClient, "update", update_and_stop)
+        assert site.run(*arguments) == cli.EXIT_INTERRUPTED
+    rows = site.client.rows(RESULTS)
+    assert len({row["o"] for row in rows}) == len(rows) >= len(PROVISIONAL)
+    assert all(row["value"] == row["number"] for row in rows)
+
+    assert site.run(*arguments) == 0
+    if command == "import":
+        assert site.read_all() == expected
+        assert site.run("undo", site.list_ids()[-1]) == 0
+    assert site.read_all() == provisional
+
+
+@pytest.mark.slow
+def test_import_into_a_stopped_broker_replaces_the_results(site):
+    expected = site.compute_result([("validated", "utc")])
+    provisional = site.compute_result([("provisional", "utc")])
+    for name in ("provisional", "validated"):
+        assert cli.run(["import", f"{name}.csv", "--mapping", "utc.toml", "--no-spark", "--data", "data"]) == 0
+    assert count_replaced(site.capsys.readouterr().err) == 2
+    broker = RunningBroker.start("--data=data", memory=False)
+    try:
+        with SparqlClient(broker.http) as client:
+
+            def read_quads():
+                return {tuple(str(row.get(name)) for name in "spog") for row in client.select("SELECT * { ?s ?p ?o }")}
+
+            assert read_quads() == {quad for quad in expected if isinstance(quad, tuple)}
+            assert cli.run(["import", "undo", site.list_ids()[-1], "--url", broker.http]) == 0
+            assert read_quads() == {quad for quad in provisional if isinstance(quad, tuple)}
+    finally:
+        broker.kill()
+
+
+def model_results(imports):
+    """Return each observation's value and unit after some imports. An equal value without a unit adds nothing."""
+    results = {}
+    for readings, unit in imports:
+        for key, value in readings.items():
+            if unit is not None or results.get(key, (None,))[0] != value:
+                results[key] = (value, unit)
+    return results
+
+
+def read_results(site, graph):
+    quantity = f"?o sosa:hasResult ?r OPTIONAL {{ ?r <{QUDT}numericValue> ?number ; <{QUDT}unit> ?unit }}"
+    pattern = (
+        f"?o sosa:madeBySensor ?room ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value OPTIONAL {{ {quantity} }}"
+    )
+    rows = site.client.rows(f"{SOSA} SELECT * {graph} {{ {pattern} }}")
+    assert all(row["number"] == row["value"] for row in rows if row.get("r"))
+    assert site.client.rows(f"SELECT (COUNT(*) AS ?n) {graph} {{ ?s ?p ?o }}")[0]["n"] == sum(
+        9 if row.get("r") else 5 for row in rows
+    )
+    results = {
+        (row["room"].rpartition("/")[2], row["time"].hour): (
+            row["value"],
+            row.get("unit") and row["unit"].rpartition("/")[2],
+        )
+        for row in rows
+    }
+    assert len(results) == len(rows)
+    return results
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seed", slow_after(1, range(8)))
+def test_imports_and_undos_in_any_order_equal_the_model(site, seed):
+    rng = Random(seed)
+    options, graph = rng.choice([((), ""), (TARGETS["graph"], "FROM <urn:g>")])
+    keys = [(room, hour) for room in ("lab", "hall") for hour in range(4)]
+    imports = {}  # by ID, in their order
+    for step in range(14):
+        if imports and (step > 9 or rng.random() < 0.3):
+            id_ = rng.choice(list(imports))
+            assert site.run("undo", id_) == 0
+            del imports[id_]
+        elif step <= 9:
+            readings = {key: rng.choice([1, 2, 3]) for key in rng.sample(keys, 6)}
+            mapping = rng.choice(list(UNITS))
+            write_readings(f"step{step}", readings)
+            site.import_file(f"step{step}", mapping, *options)
+            imports[site.list_ids()[-1]] = (readings, UNITS[mapping])
+        assert read_results(site, graph) == model_results(imports.values()), step
+
+
+@pytest.mark.parametrize("undone", [("provisional", "validated"), ("validated", "provisional")])
+def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
+    readings = {"base": {("lab", 8): 1, ("hall", 9): 2}, "provisional": PROVISIONAL, "validated": VALIDATED}
+    write_readings("base", readings["base"])
+    ids = {}
+    for name in (*readings, "provisional"):
+        site.import_file(name, "celsius")
+        ids.setdefault(name, site.list_ids()[-1])
+    remaining = ["base", "validated", "provisional"]
+    for name in undone:
+        assert read_results(site, "") == model_results((readings[other], "DEG_C") for other in remaining)
+        assert site.run("undo", ids[name]) == 0
+        remaining.remove(name)
+    assert read_results(site, "") == model_results([(readings["base"], "DEG_C")])
+
+
+def test_import_that_would_not_fit_into_memory_warns_before_it_loads(site, monkeypatch):
+    monkeypatch.setattr(dataset_load, "_MIN_CHECKED_MEMORY_BYTES", 0)
+    site.import_file("provisional", "utc")
+    assert "memory" not in site.output
+    monkeypatch.setattr(dataset_load, "_MEMORY_BYTES_PER_QUAD", 10**14)
+    site.import_file("provisional", "utc")
+    assert "memory" not in site.output  # The broker has these quads already.
+    site.import_file("validated", "utc")
+    assert re.search(r"WARNING.*memory.*--history.*quads loaded", site.output, re.DOTALL)
+    assert cli.run(["import", "validated.csv", "--mapping", "utc.toml", "--no-spark", "--data", "data"]) == 0
+    assert "memory" in site.capsys.readouterr().err
