@@ -223,7 +223,7 @@ class Access:
     """The permissions that a token grants to `client_id` until the Unix time `expires_at`.
 
     `client_id` is unique among all issuers, and owns the client's quotas and subscriptions.
-    `issuer` and `token_id` are the token's claims of those names (RFC 7519, 4.1).
+    `issuer` is the token's claim `iss` (RFC 7519, 4.1).
     """
 
     client_id: str
@@ -231,7 +231,6 @@ class Access:
     rights: Rights = ALL_RIGHTS
     expires_at: float = math.inf
     issuer: str = ""
-    token_id: str = ""
     groups: tuple[str, ...] = ()  # as an identity provider has sent them
     is_invited: bool = False
     subject: str = ""  # the claim `sub` of a provider's token, which tells apart the users of one application

@@ -59,7 +59,7 @@ COMMANDS_BY_HELP_SECTION = {
     "Bring data in": {
         "update": LazyCommand(".query", "Execute a SPARQL update"),
         "load": LazyCommand(".load", "Load RDF files"),
-        "import": LazyCommand(".history.load", "Map CSV, XLSX, JSON or Parquet files to RDF, and load them", "load"),
+        "import": LazyCommand(".historic.load", "Map CSV, XLSX, JSON or Parquet files to RDF, and load them", "load"),
         "connectors": LazyCommand(".connectors", "List and retry the messages that inputs have refused"),
     },
     "Read and watch": {
@@ -79,7 +79,7 @@ COMMANDS_BY_HELP_SECTION = {
             f"{_SERVER_COMMANDS_PACKAGE}.backup", "Restore a backup, or the state at an earlier time"
         ),
         "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Find past changes, or export the dataset"),
-        "archive": LazyCommand(".history.archive", "Archive changes as Parquet files, and query them"),
+        "archive": LazyCommand(".historic.archive", "Archive changes as Parquet files, and query them"),
     },
     "Give access": {
         "invite": LazyCommand(".invite", "Print a link that signs a person in"),
@@ -106,7 +106,7 @@ COMMANDS_BY_HELP_SECTION = {
 
 # Superseded commands. They keep working, and the help names their successors at its end.
 LEGACY_COMMANDS = {
-    "history": LazyCommand(".history.history", "Use archive and import instead"),
+    "history": LazyCommand(".historic.history", "Use archive and import instead"),
     "token": LazyCommand(".login", "Use register and login --show instead"),
 }
 

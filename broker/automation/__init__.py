@@ -15,6 +15,6 @@ A trigger takes this path:
 
 An alarm rule expands to triggers and a retention policy (`alarms/`).
 
-For retention, `time_scan.py` finds the times that expire soon, and `parts.py` the nodes that expire with a subject.
-The core calls `append_guard.py` before each write of a client.
+For retention, `time_scan.py` finds the times that expire soon, and `dependents.py` the nodes that expire with a
+subject. The core calls `append_guard.py` before each write of a client.
 """

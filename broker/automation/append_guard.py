@@ -1,7 +1,8 @@
 """The check that keeps a client which may only append from deleting data through a retention policy.
 
-Such a client could give a stored subject its first time, or make a stored node a part of something that expires. Either
-write is refused. The exception is a subject that the same load has created, because a load splits its file anywhere.
+Such a client could give a stored subject its first time, or make a stored node a dependent of something that expires.
+Either write is refused. The exception is a subject that the same load has created, because a load splits its file
+anywhere.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphStoreWrite, QuadDelta, Update
 from triplewire.broker.rights import Rights, graph_name_for_rights
 
-from .parts import PartFinder, SubjectInGraph
+from .dependents import DependentFinder, SubjectInGraph
 from .retention import RetentionPolicy
 
 _MAX_REMEMBERED_SUBJECTS = 100_000
@@ -41,12 +42,12 @@ class AppendGuard:
             self._forget_subjects(delta, load_rights)
         if rights.writable_graphs is None:
             return
-        parts = self._policy.create_part_finder()
+        dependents = self._policy.create_dependent_finder()
         for quad in delta.inserted:
             graph = quad.graph_name
             if not self._policy.covers_graph(graph) or rights.may_write(graph_name_for_rights(graph)):
                 continue
-            node = self._find_endangered_node(quad, parts)
+            node = self._find_endangered_node(quad, dependents)
             if node is not None and (load_rights is None or self._loaded_subjects.get(node) != load_rights):
                 name = graph_name_for_rights(graph)
                 # A change of the default graph can have consequences in a graph of which the client knows nothing.
@@ -55,17 +56,17 @@ class AppendGuard:
                     f"this client may only append, and {self._policy.section} would delete the triples that "
                     f"{subject_text} already has; send a new subject and its time in one request"
                 )
-            if load_rights is not None and not parts.has_quads(subject := (quad.subject, graph)):
+            if load_rights is not None and not dependents.has_quads(subject := (quad.subject, graph)):
                 self._loaded_subjects[subject] = load_rights
                 if len(self._loaded_subjects) > _MAX_REMEMBERED_SUBJECTS:
                     self._loaded_subjects.popitem(last=False)
 
-    def _find_endangered_node(self, quad: Quad, parts: PartFinder) -> SubjectInGraph | None:
+    def _find_endangered_node(self, quad: Quad, dependents: DependentFinder) -> SubjectInGraph | None:
         if self._policy.find_expiry_second(quad) is None:
-            return parts.find_adopted_node(quad)
+            return dependents.find_adopted_node(quad)
         subject = (quad.subject, quad.graph_name)
         # A further time is harmless, because the newest one counts.
-        return subject if parts.has_quads(subject) and not self._policy.find_expiry_seconds(subject) else None
+        return subject if dependents.has_quads(subject) and not self._policy.find_expiry_seconds(subject) else None
 
     def _forget_subjects(self, delta: QuadDelta, load_rights: Rights | None) -> None:
         """Forget the subjects of loads that have ended, and those to which another sender adds quads."""

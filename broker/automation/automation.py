@@ -177,8 +177,8 @@ class Automation:
     def _postpone_silence(self, elements: Elements) -> None:
         upload = elements.claim
         if self._rule_watch is not None and upload is not None and elements.message_delta is not None:
-            steps = self._rule_watch.find_steps_for_silence(upload, elements.message_delta)
-            self._runner.postpone_solutions(steps, upload)
+            transitions = self._rule_watch.find_transitions_for_silence(upload, elements.message_delta)
+            self._runner.postpone_solutions(transitions, upload)
 
     # --- SPARQL constraints -------------------------------------------------------------------------------------
 
@@ -276,8 +276,8 @@ class Automation:
     def _watch_rules(self, rules: Mapping[str, AlarmRule]) -> None:
         watch = None
         if rules:
-            steps = self._alarms.list_triggers()
-            watch = RuleWatch(rules, steps, self._triggers.values(), self._core, self._store)
+            transitions = self._alarms.list_triggers()
+            watch = RuleWatch(rules, transitions, self._triggers.values(), self._core, self._store)
         self._rule_watch = self._store.input_order.rules = watch
 
     # --- scheduled work -----------------------------------------------------------------------------------------

@@ -14,7 +14,7 @@ from triplewire.broker.values.graph_names import has_undeclared_prefix, parse_gr
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
-from .parts import SubjectInGraph
+from .dependents import SubjectInGraph
 
 # The length of the period that a literal of each datatype stands for.
 _PERIOD_NS_BY_DATATYPE = {
@@ -34,14 +34,14 @@ class ExpiryRule:
 
     Attributes:
         subject_prefix: If it is not empty, only the subjects whose IRIs begin with it expire.
-        deletes_parts: Whether the parts of a subject (`parts.py`) expire with it.
+        deletes_dependents: Whether the dependents of a subject (`dependents.py`) expire with it.
 
     Raises:
         InvalidSetting: An IRI or the duration is invalid.
     """
 
     subject_prefix = ""
-    deletes_parts = True
+    deletes_dependents = True
 
     def __init__(self, path: str, config: RetentionConfig, prologue: Prologue) -> None:
         self.path = path

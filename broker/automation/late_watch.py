@@ -16,7 +16,7 @@ from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
 from triplewire.broker.update.effects import Effect
 
-from .alarms.late import Period
+from .alarms.late_marks import Period
 from .alarms.rule import AlarmRule
 
 log = logging.getLogger("triplewire.broker.automation")
@@ -57,7 +57,7 @@ class LateWatch:
             is_overlap = stored_time in times and (max(times) > stored_time or elements.message_delta is not None)
             for name, rule in self._rules.items():
                 if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
-                    keys = rule.late.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
+                    keys = rule.late.marks.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
                     is_judged = keys is not None and self._add_marks(marks, rule, keys, late_times, stored_time)
                     if not (is_judged or is_overlap or elements.repeats_past or elements.may_be_applied):
                         self.warn(name, f"{slot[0]!s:.200}")
@@ -71,7 +71,7 @@ class LateWatch:
         assert late is not None
         if recent_times := [time for time in times if stored_time - time <= late.max_lateness]:
             period = Period(min(recent_times), max(recent_times))
-            marks.update(chain.from_iterable(late.build_mark(key, period) for key in keys))
+            marks.update(chain.from_iterable(late.marks.build_mark(key, period) for key in keys))
         return len(recent_times) == len(times)
 
     def warn(self, name: str, subject: str, advice: str = "") -> None:

@@ -13,9 +13,9 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.engine.clock_hold import ClockHold
 from triplewire.broker.model import GraphStoreWrite, QuadDelta, Update
-from triplewire.broker.rights import graph_name_for_rights
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals
+from triplewire.broker.update.authorization import needs_right_to_append
 
 from .append_guard import AppendGuard
 from .expiry_rule import ExpiryRule
@@ -107,7 +107,7 @@ class PolicySet:
 
     def check_write(self, delta: QuadDelta, request: Update | GraphStoreWrite) -> None:
         """Raise `Forbidden` if a client's write would make stored quads expire that the client may not delete."""
-        if self._guards and (self._remembers_loads or _only_appends_some(delta, request)):
+        if self._guards and (self._remembers_loads or needs_right_to_append(delta, request.rights)):
             try:
                 for guard in self._guards.values():
                     guard.check_write(delta, request)
@@ -121,11 +121,3 @@ class PolicySet:
                 self._changed.add(policy)
                 if policy.has_large_debt:
                     self._indebted[policy] = None
-
-
-def _only_appends_some(delta: QuadDelta, request: Update | GraphStoreWrite) -> bool:
-    """Check whether a write inserts into a graph from which its sender may not delete."""
-    rights = request.rights
-    if rights.writable_graphs is None:
-        return False
-    return not all(rights.may_write(graph_name_for_rights(quad.graph_name)) for quad in delta.inserted)

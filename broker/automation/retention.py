@@ -29,9 +29,9 @@ from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.deadlines import NS_PER_SECOND
 
+from .dependents import DependentFinder, SubjectInGraph
 from .expiry_rule import ExpiryRule
 from .expiry_window import ExpiryWindow
-from .parts import PartFinder, SubjectInGraph
 from .retry import RetrySchedule, is_due
 
 _TARGET_BATCH_DURATION_S = 0.01
@@ -128,7 +128,7 @@ class RetentionPolicy:
             candidates = {(quad.subject, quad.graph_name) for quad in times}
             with self._store.store_lock:
                 expired = {subject for subject in candidates if self._confirm_expiry(subject, now_s)}
-                quads = self.create_part_finder().collect_quads(expired)
+                quads = self.create_dependent_finder().collect_quads(expired)
             if quads:
                 delete(quads)
         except BaseException:
@@ -229,10 +229,10 @@ class RetentionPolicy:
         """Return the seconds at which the stored times of a subject expire."""
         return [second for second, _ in self._rule.find_times(self._store.match_quads, subject)]
 
-    def create_part_finder(self) -> PartFinder:
+    def create_dependent_finder(self) -> DependentFinder:
         """Create the view of the dataset that tells what expires with a subject."""
         asserted = self._store.derivers.view_asserted_quads()
-        return PartFinder(asserted, self._has_time_property, has_parts=self._rule.deletes_parts)
+        return DependentFinder(asserted, self._has_time_property, has_dependents=self._rule.deletes_dependents)
 
     def _has_time_property(self, subject: SubjectInGraph) -> bool:
         return any(True for _ in self._store.match_quads(subject[0], self._rule.time_property, None, subject[1]))

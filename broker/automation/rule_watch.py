@@ -3,7 +3,7 @@
 Triggers yield to other requests after a short time, so a write that affects many keys leaves solutions pending. The
 input's next write would remove them. So an input whose writes a rule can read waits while the rules are *behind*:
 
-| a step of a rule, or a trigger that a rule depends on | the input waits |
+| a transition of a rule, or a trigger that a rule depends on | the input waits |
 |---|---|
 | has pending solutions | for as long as their number falls |
 | waits for a background evaluation | within a budget of time, which a rule that is always slow uses up |
@@ -38,7 +38,7 @@ from .trigger import Trigger
 
 MAX_BACKGROUND_WAIT_S = 20.0
 _BUDGET_REFILL_RATE = 0.05  # so a slow rule takes at most this share of an input's time in the long run
-_OPENING_STEPS = ("notice", "raise")
+_OPENING_TRANSITIONS = ("notice", "raise")
 
 
 class _ElementKind(NamedTuple):
@@ -57,7 +57,7 @@ class _ElementKind(NamedTuple):
 class RuleWatch:
     """The `AlarmRules` of the store, for one version of the settings.
 
-    `steps` are the triggers of the `rules`, and `triggers` are the broker's other ones.
+    `transitions` are the triggers of the `rules`, and `triggers` are the broker's other ones.
 
     Attributes:
         late_readings: The record of the late readings that the rules would compare.
@@ -66,7 +66,7 @@ class RuleWatch:
     def __init__(
         self,
         rules: Mapping[str, AlarmRule],
-        steps: Collection[Trigger],
+        transitions: Collection[Trigger],
         triggers: Collection[Trigger],
         core: Core,
         store: EmbeddedStore,
@@ -77,13 +77,13 @@ class RuleWatch:
         self._rules = rules
         self._reaches = {name: RuleReach(rule.row_check, triggers, store.derivers) for name, rule in rules.items()}
         self._triggers_by_rule = {name: reach.triggers.copy() for name, reach in self._reaches.items()}
-        for step in steps:
-            name = step.section.removeprefix("alarms.")
-            if step.step in rules[name].steps:
-                self._triggers_by_rule[name].append(step)
+        for transition in transitions:
+            name = transition.section.removeprefix("alarms.")
+            if transition.transition in rules[name].transitions:
+                self._triggers_by_rule[name].append(transition)
         self._triggers = {each.subscriber_id: each for each in chain.from_iterable(self._triggers_by_rule.values())}
         self._behind_until = 0.0
-        self._steps_for_silence: WeakKeyDictionary[Claim, list[Trigger]] = WeakKeyDictionary()
+        self._transitions_for_silence: WeakKeyDictionary[Claim, list[Trigger]] = WeakKeyDictionary()
         self._budget_s = MAX_BACKGROUND_WAIT_S
         self._refreshed_at = time.monotonic()
         self._is_evaluating = False
@@ -140,21 +140,23 @@ class RuleWatch:
         else:
             self._behind_until = 0.0
 
-    def find_steps_for_silence(self, upload: Claim, delta: QuadDelta) -> list[Trigger]:
-        """Return the steps that would raise an alarm for the age of an upload's readings, whatever their values.
+    def find_transitions_for_silence(self, upload: Claim, delta: QuadDelta) -> list[Trigger]:
+        """Return the transitions that would raise an alarm for the age of an upload's readings, whatever their values.
 
-        Between the steps of its first upload, a sensor has an old time although it is not silent. `delta` is the net
+        Between the portions of its first upload, a sensor has an old time although it is not silent. `delta` is the net
         change of the whole upload.
         """
-        if upload not in self._steps_for_silence:
+        if upload not in self._transitions_for_silence:
             replaced = {quad for each in delta.displaced for quad in each.inserted if quad not in delta.inserted}
             replaced.update(delta.deleted)
             time_predicates = {predicate for (_, predicate, _), _ in list_times(chain(replaced, delta.inserted))}
             values = [quad for quad in replaced if quad.predicate not in time_predicates]
             names = [name for name in self._rules if self._judges_only_age(name, time_predicates, values)]
-            steps = chain.from_iterable(self._triggers_by_rule[name] for name in names)
-            self._steps_for_silence[upload] = [step for step in steps if step.step in _OPENING_STEPS]
-        return self._steps_for_silence[upload]
+            transitions = chain.from_iterable(self._triggers_by_rule[name] for name in names)
+            self._transitions_for_silence[upload] = [
+                transition for transition in transitions if transition.transition in _OPENING_TRANSITIONS
+            ]
+        return self._transitions_for_silence[upload]
 
     def _judges_only_age(self, name: str, time_predicates: set[object], values: Collection[Quad]) -> bool:
         rule = self._rules[name]
@@ -167,7 +169,7 @@ class RuleWatch:
         """Say why a rule can miss alarms, or return an empty string. Any thread may call this."""
         for trigger in self._triggers_by_rule.get(name, ()):
             if self._core.is_subscription_lagging(trigger.spuid):
-                subject = "its query" if trigger.step else f"{trigger.section}, on which it depends,"
+                subject = "its query" if trigger.transition else f"{trigger.section}, on which it depends,"
                 return (
                     f"it can miss short alarms, because {subject} is slow and is evaluated in the background; "
                     "simplify that query with the help of `triplewire explain`, or raise scheduler.evaluation_s"

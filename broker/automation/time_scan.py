@@ -31,9 +31,9 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
 
+from .dependents import SubjectInGraph
 from .expiry_queue import ExpiryQueue
 from .expiry_rule import ExpiryRule, is_spared_by_default
-from .parts import SubjectInGraph
 
 _MAX_QUADS_SCANNED_INLINE = 2000
 _QUADS_PER_CHUNK = 1000

@@ -61,7 +61,7 @@ class Trigger:
 
     Attributes:
         section: The full name of the trigger's section, by which messages and the journal refer to it.
-        subscriber_id: The section's name, followed by the `step` if the section has several triggers.
+        subscriber_id: The section's name, followed by the `transition` if the section has several triggers.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
@@ -69,10 +69,10 @@ class Trigger:
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
-    def __init__(self, section: str, update: TriggerUpdate, max_depth: int, step: str = "") -> None:
+    def __init__(self, section: str, update: TriggerUpdate, max_depth: int, transition: str = "") -> None:
         self.section = section
-        self.step = step
-        self.subscriber_id = f"{section} {step}" if step else section
+        self.transition = transition
+        self.subscriber_id = f"{section} {transition}" if transition else section
         self.update = update
         self.max_depth = max_depth
         self.is_subscribed = False

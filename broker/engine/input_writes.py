@@ -1,8 +1,9 @@
 """Completing the updates of inputs that the store has deferred (`broker/readings/input_order.py`).
 
-The store has checked a whole message, or batch, before it asks for steps. The steps then go to the core in series,
-between which other clients have their turns. The sender gets one result, as if the message had been one write. If the
-steps are interrupted, the sender gets the error, and a repetition applies the rest (`readings/step_keys.py`).
+The store has checked a whole message, or batch, before it asks for portions. The portions then go to the core in
+series, between which other clients have their turns. The sender gets one result, as if the message had been one write.
+If the portions are interrupted, the sender gets the error, and a repetition applies the rest
+(`readings/portion_keys.py`).
 
 Only the cuts of a batch go back to the input, which has the keys of the batch's messages.
 """
@@ -18,8 +19,8 @@ from itertools import accumulate
 from pyoxigraph import Quad
 
 from triplewire.broker.errors import BrokerError, ValidationFailed
-from triplewire.broker.model import ElementOutcome, QuadDelta, Splitting, Steps, Update, UpdateResult, Wait
-from triplewire.broker.readings.step_keys import build_finish, replace_with_step_key
+from triplewire.broker.model import ElementOutcome, Portions, QuadDelta, Splitting, Update, UpdateResult, Wait
+from triplewire.broker.readings.portion_keys import build_finish, replace_with_portion_key
 from triplewire.broker.update.combined import select_elements
 
 from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written
@@ -72,8 +73,8 @@ class InputWriter:
         while result is not None and isinstance(result.deferral, Wait):
             await self._wait(result.deferral)
             result = await self._submit_update(update)
-        if result is not None and isinstance(result.deferral, Steps):
-            return await self._write_steps(_StepQueue(update, result.deferral))
+        if result is not None and isinstance(result.deferral, Portions):
+            return await self._write_portions(_PortionQueue(update, result.deferral))
         return result
 
     async def _wait(self, wait: Wait) -> None:
@@ -93,19 +94,19 @@ class InputWriter:
                     self._claim_released.set()  # wakes the tasks that wait now, and no later ones
                     self._claim_released.clear()
 
-    async def _write_steps(self, queue: _StepQueue) -> UpdateResult:
+    async def _write_portions(self, queue: _PortionQueue) -> UpdateResult:
         while updates := queue.peek():
             series = UpdateSeries(updates)
             await self._submit_series(series)
             for result in series.results:
-                queue.finish_step(result)
+                queue.finish_portion(result)
             match series.failure:
                 case UpdateResult(deferral=Wait() as wait):
                     await self._wait(wait)
                 case UpdateResult() as result:  # an element no longer matches, and the input must set it aside first
-                    queue.finish_step(result)
+                    queue.finish_portion(result)
                     break
-                case ValidationFailed() if queue.join_steps():
+                case ValidationFailed() if queue.join_portions():
                     pass  # the whole message has passed the check, so only a state in between is invalid
                 case BrokerError() as error:
                     raise error
@@ -115,21 +116,21 @@ class InputWriter:
         return queue.result
 
 
-class _StepQueue:
-    """The remaining steps of one message, the joint `result` of the finished ones, and any update to `finish` with."""
+class _PortionQueue:
+    """The remaining portions of one message, the joint `result` of the others, and any update to `finish` with."""
 
-    def __init__(self, message: Update, steps: Steps) -> None:
+    def __init__(self, message: Update, portions: Portions) -> None:
         assert message.elements is not None
-        self._elements = message.elements._replace(splitting=Splitting.NEVER, outdated=steps.outdated)
+        self._elements = message.elements._replace(splitting=Splitting.NEVER, outdated=portions.outdated)
         self._message = replace(message, must_change=False)
-        self._delta = steps.delta
-        self._last_number = steps.last_number
+        self._delta = portions.delta
+        self._last_number = portions.last_number
         count = len(self._elements.updates)
-        self._order = [index for step in steps.indexes for index in step]
+        self._order = [index for portion in portions.indexes for index in portion]
         self._earlier_count = count - len(self._order)
-        # The positions in `_order` at which the remaining steps begin, followed by the end of the last step.
-        self._bounds = list(accumulate(map(len, steps.indexes), initial=0))
-        self._updates: list[Update] = []  # of the first remaining steps
+        # The positions in `_order` at which the remaining portions begin, followed by the end of the last portion.
+        self._bounds = list(accumulate(map(len, portions.indexes), initial=0))
+        self._updates: list[Update] = []  # of the first remaining portions
         self._join_count = 1
         self._outcomes = [ElementOutcome.CHANGED] * count
         self._inserted: set[Quad] = set()
@@ -141,7 +142,7 @@ class _StepQueue:
             self.finish = build_finish(message, self._last_number + len(self._order))
 
     def peek(self) -> Sequence[Update]:
-        """Return the updates of the next steps, as many as a series can take."""
+        """Return the updates of the next portions, as many as a series can take."""
         for number in range(len(self._updates), min(len(self._bounds) - 1, MAX_SERIES_UPDATES)):
             self._updates.append(self._build_update(self._bounds[number], self._bounds[number + 1]))
         return self._updates.copy()
@@ -150,14 +151,14 @@ class _StepQueue:
         indexes = self._order[start:end]
         if end == len(self._order):
             return select_elements(self._message, self._elements, indexes)
-        step = select_elements(self._message, self._elements._replace(message_delta=self._delta), indexes)
-        if self._elements.is_batch:  # see `readings/steps.py`
-            return replace(step, idempotency_key="", request_digest="")
+        portion = select_elements(self._message, self._elements._replace(message_delta=self._delta), indexes)
+        if self._elements.is_batch:  # see `readings/portions.py`
+            return replace(portion, idempotency_key="", request_digest="")
         last_time = self._elements.times[indexes[-1]]
-        return replace_with_step_key(step, self._last_number + end, self._earlier_count + end, last_time)
+        return replace_with_portion_key(portion, self._last_number + end, self._earlier_count + end, last_time)
 
-    def finish_step(self, result: UpdateResult) -> None:
-        """Remove the first step, and record its outcomes."""
+    def finish_portion(self, result: UpdateResult) -> None:
+        """Remove the first portion, and record its outcomes."""
         del self._updates[0]
         start = self._bounds.pop(0)
         indexes = self._order[start : self._bounds[0]]
@@ -184,8 +185,8 @@ class _StepQueue:
             opposite.difference_update(undone)
         self._displaced += delta.displaced
 
-    def join_steps(self) -> bool:
-        """Extend the first step by the next ones, twice as many each time. Return False if it is the last."""
+    def join_portions(self) -> bool:
+        """Extend the first portion by the next ones, twice as many each time. Return False if it is the last."""
         last = len(self._bounds) - 1
         del self._bounds[1 : min(1 + self._join_count, last)]
         self._join_count *= 2

@@ -13,7 +13,7 @@ it:
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time.
 - `series.py` lets several updates of one sender share a turn on that thread.
-- `input_writes.py` applies a message of an input in steps, and lets an input wait for the alarm rules.
+- `input_writes.py` applies a message of an input in portions, and lets an input wait for the alarm rules.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
 - `send_queues.py` holds the subscribers' send queues, and `resumable.py` those of lost connections.

@@ -9,7 +9,7 @@ times slower.
 """
 
 from .core import ClockTick, CoreRequest, CoreRequestOutcome, FollowUp, OffloadedTaskDone, OffloadedWork
-from .deferrals import BatchCuts, Claim, Deferral, Splitting, Steps, Wait, WriteDeferred
+from .deferrals import BatchCuts, Claim, Deferral, Portions, Splitting, Wait, WriteDeferred
 from .deltas import ElementOutcome, PossibleDatasetChanges, QuadCounts, QuadDelta, QuadPattern
 from .queries import Bindings, BindingsDelta, QuadDump, Query, QueryForm, QueryTables, new_row_counter
 from .subscriptions import (
@@ -78,6 +78,7 @@ __all__ = [
     "Notification",
     "OffloadedTaskDone",
     "OffloadedWork",
+    "Portions",
     "PossibleDatasetChanges",
     "QuadCounts",
     "QuadDelta",
@@ -91,7 +92,6 @@ __all__ = [
     "Row",
     "SnapshotPurpose",
     "Splitting",
-    "Steps",
     "SubscribeRequest",
     "SubscriberId",
     "SubscriberLeft",

@@ -12,9 +12,9 @@ from .deltas import QuadDelta
 
 
 class Splitting(StrEnum):
-    """The condition under which a message with several readings of a sensor is applied in steps."""
+    """The condition under which a message with several readings of a sensor is applied in portions."""
 
-    NEVER = "never"  # for a step itself, and for the updates that a follower of an earlier version forwards
+    NEVER = "never"  # for a portion itself, and for the updates that a follower of an earlier version forwards
     FOR_RULES = "for_rules"
     ALWAYS = "always"
 
@@ -49,14 +49,14 @@ class BatchCuts(NamedTuple):
     may_reorder: bool = False
 
 
-class Steps(NamedTuple):
-    """An instruction to submit the elements of a message, or of a batch of uploads, in steps.
+class Portions(NamedTuple):
+    """An instruction to submit the elements of a message, or of a batch of uploads, in portions.
 
     Attributes:
-        indexes: The indexes of each step's elements. Those that an earlier delivery has applied are left out.
+        indexes: The indexes of each portion's elements. Those that an earlier delivery has applied are left out.
         outdated: The indexes of the elements that are only for the histories.
-        delta: The expected net change of all steps, or an example with the same subjects and properties.
-        last_number: The number in the key of the last step that an earlier delivery has applied.
+        delta: The expected net change of all portions, or an example with the same subjects and properties.
+        last_number: The number in the key of the last portion that an earlier delivery has applied.
     """
 
     indexes: Sequence[Sequence[int]]
@@ -65,7 +65,7 @@ class Steps(NamedTuple):
     last_number: int = 0
 
 
-Deferral: TypeAlias = Wait | BatchCuts | Steps
+Deferral: TypeAlias = Wait | BatchCuts | Portions
 
 
 class WriteDeferred(Exception):

@@ -100,8 +100,8 @@ class Elements(NamedTuple):
         message_sizes: For a batch, the number of elements from each of its messages.
         repeats_past: Whether the message is a feed's document, which lists old readings beside the new ones.
         claim: A new object for each submission. Without it, the store never defers the update.
-        outdated: For a step, the indexes of the elements that count as late in any case.
-        message_delta: For any step but the last, the `delta` of its `Steps`.
+        outdated: For a portion, the indexes of the elements that count as late in any case.
+        message_delta: For any portion but the last, the `delta` of its `Portions`.
         content_digest: For a message without a key of its sender, the digest by which its repetition is recognized.
         declared: In the short form, what each element replaces. A follower does not forward this.
         may_be_applied: Whether an earlier delivery may have applied some of the elements.

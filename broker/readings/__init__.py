@@ -10,15 +10,16 @@ let them see the same states however the readings are packed into messages, and 
 2. **The histories get every reading.** One that the dataset does not keep is *displaced*, and has a delta of its own in
    the journal record (`elements.py`).
 3. **One write never holds two new readings of the same value.** A batch is cut before such a message, and a message is
-   split into *steps*, one for each moment, in the order of time (`steps.py`). The short form always does so, and an
-   `update` if an alarm rule can read it. In the short form, the uploads of a batch share their steps. `planned.py`
-   finds the new readings of any update, and `declared.py` those of the short form without planning it.
+   split into *portions*, one for each moment, in the order of time (`portions.py`). The short form always does so, and
+   an `update` if an alarm rule can read it. In the short form, the uploads of a batch share their portions.
+   `planned.py` finds the new readings of any update, and `declared.py` those of the short form without planning it.
 4. **If an alarm rule relates several readings, one write spans at most a second of their times.** Otherwise that rule
    would miss the states in between. Such a row is as new as its newest reading (`automation/alarms/shape.py`).
 5. **Updates of one sensor do not overtake each other, and wait until the rules have judged the last one.** The store
    *defers* an update that it cannot write at once (`input_order.py`), and the writer's scheduler completes it
    (`engine/input_writes.py`).
-6. **Each reading is applied once.** A step leaves a receipt, from which a repeated message continues (`step_keys.py`).
+6. **Each reading is applied once.** A portion leaves a receipt, from which a repeated message continues
+   (`portion_keys.py`).
 7. **A rule never sees a late reading.** With the setting `late`, it judges the history's points afterward
    (`automation/alarms/late.py`). Otherwise it warns. Inputs report wrong clocks (`late_readings.py`).
 

@@ -2,10 +2,10 @@
 
 Planning a whole upload just to divide it would double the work, and hold up other clients for as long as that takes.
 The short form knows which node each element replaces, and says so in a `DeclaredReading`. One lookup of that node's
-time then shows whether the element is new. Each step is still planned and written by the general path.
+time then shows whether the element is new. Each portion is still planned and written by the general path.
 
 The elements of a message cannot fail for their own reasons, since all have the same update and plain terms. So the
-check of the whole message before its first step is needed only with validation, or with limited rights.
+check of the whole message before its first portion is needed only with validation, or with limited rights.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
 
 from .lateness import NO_TIME, Slot, compute_horizon, list_times
-from .steps import NewReading, NewReadings
+from .portions import NewReading, NewReadings
 
 _DEFAULT_GRAPH = DefaultGraph()
 _ANY_VALUE = Literal(0)

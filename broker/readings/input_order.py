@@ -3,7 +3,7 @@
 Otherwise the store *defers* the update, for the first of these reasons:
 
 1. An earlier update of one of its sensors is deferred. If this one overtook it, that one's readings would be late.
-2. It is a batch or a message that must be several writes (`steps.py`).
+2. It is a batch or a message that must be several writes (`portions.py`).
 3. The alarm rules can read it, and have yet to judge the readings that it would replace.
 
 The core does not wait for a deferred update. `broker/engine/input_writes.py` continues with it on the event loop.
@@ -18,13 +18,13 @@ from typing import Protocol
 
 from pyoxigraph import Quad
 
-from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, QuadDelta, Splitting, Steps, Wait
+from triplewire.broker.model import BatchCuts, Claim, Deferral, Elements, Portions, QuadDelta, Splitting, Wait
 from triplewire.broker.update.effects import Effect
 
 from .elements import ElementPlan
 from .lateness import Slot
-from .step_keys import Progress
-from .steps import MAX_RELATED_SPAN, Readings, WriteDivider, list_messages
+from .portion_keys import Progress
+from .portions import MAX_RELATED_SPAN, Readings, WriteDivider, list_messages
 
 log = logging.getLogger("triplewire.broker.automation")
 
@@ -97,9 +97,9 @@ class InputOrder:
             return wait
         new_readings, outdated = rest.find_new(may_be_repeated=False)
         indexes = progress.remaining_indexes
-        positions = WriteDivider(rest.elements, new_readings, timedelta()).split_into_steps()
-        steps = [[indexes[position] for position in step] for step in positions]
-        return Steps(steps, {indexes[position] for position in outdated}, rest.delta, progress.last_number)
+        positions = WriteDivider(rest.elements, new_readings, timedelta()).split_into_portions()
+        portions = [[indexes[position] for position in portion] for portion in positions]
+        return Portions(portions, {indexes[position] for position in outdated}, rest.delta, progress.last_number)
 
     def _register(self, readings: Readings) -> None:
         claim = readings.elements.claim
@@ -148,14 +148,14 @@ class InputOrder:
             )
         return bool(elements.times) and self._can_rules_read(delta)
 
-    def _split(self, readings: Readings, max_span: timedelta) -> BatchCuts | Steps | None:
+    def _split(self, readings: Readings, max_span: timedelta) -> BatchCuts | Portions | None:
         elements = readings.elements
         new_readings, outdated = readings.find_new(may_be_repeated=not elements.is_batch)
         divider = WriteDivider(elements, new_readings, max_span)
         if not elements.is_batch:
-            needs_steps = divider.needs_steps(range(len(elements.updates)))
-            return Steps(divider.split_into_steps(), outdated, readings.delta) if needs_steps else None
+            needs_portions = divider.needs_portions(range(len(elements.updates)))
+            return Portions(divider.split_into_portions(), outdated, readings.delta) if needs_portions else None
         if divider.can_merge_batch():
-            return Steps(divider.merge_batch(), outdated, readings.delta)
+            return Portions(divider.merge_batch(), outdated, readings.delta)
         sizes = divider.cut_batch()
         return BatchCuts(sizes) if len(sizes) > 1 else None

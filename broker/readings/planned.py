@@ -21,7 +21,7 @@ from triplewire.broker.model import Elements, QuadDelta
 from triplewire.broker.update.effects import Effect
 
 from .lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
-from .steps import NewReading, NewReadings
+from .portions import NewReading, NewReadings
 
 _Values: TypeAlias = dict[Slot, set[Any]]  # the objects that each property gets
 

@@ -49,7 +49,7 @@ class EndpointSubscriptionUnit(NaiveSpu):
         super().__init__(query, results)
         self._budget = budget
 
-    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
+    def evaluate_in_full(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
         """Evaluate the query after an update and return its delta.
 
         Raise `EvaluationPostponed` if the budget is exhausted, or the endpoint is unavailable.
@@ -58,7 +58,7 @@ class EndpointSubscriptionUnit(NaiveSpu):
             raise EvaluationPostponed("a burst of requests shares its evaluations")
         try:
             with self._budget.spend():
-                return super().reevaluate(delta, dataset)
+                return super().evaluate_in_full(delta, dataset)
         except EndpointUnavailable as error:
             raise EndpointRetryRequired(error.description) from error
 

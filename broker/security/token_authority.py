@@ -271,7 +271,6 @@ class TokenAuthority:
             rights,
             expires_at=claims.expires_at,
             issuer=claims.issuer,
-            token_id=claims.jti,
             groups=claims.groups,
             is_invited=claims.role is not None,
             subject=claims.subject,

@@ -23,7 +23,6 @@ from .tree import (
     SubjectOrObject,
     SubSelect,
     SyntaxExtension,
-    TriplesBlock,
     UnionPattern,
     Values,
 )
@@ -76,7 +75,7 @@ class QueryParser(ExpressionParser):
     def _read_group_element(self, group: GroupGraphPattern) -> GroupElement:
         start = self.token.start_offset
         if self.lookahead == "FILTER":
-            return self._read_filter(group)
+            return self._read_filter()
         if self.accept("BIND"):
             return Bind(*self._read_expression_as_variable())
         if self.accept("OPTIONAL"):
@@ -106,17 +105,13 @@ class QueryParser(ExpressionParser):
             groups.append(self.read_group_pattern())
         return UnionPattern(groups)
 
-    def _read_filter(self, group: GroupGraphPattern) -> Filter:
-        after_triples = (
-            bool(group.elements) and isinstance(group.elements[-1], TriplesBlock) and self.previous_token.text != "."
-        )
+    def _read_filter(self) -> Filter:
         start = self.consume().start_offset
         expression = self.read_constraint()
         return Filter(
             expression,
             start,
             self.token.end_offset if self.lookahead == "." else self.previous_token.end_offset,
-            after_triples,
         )
 
     def _read_expression_as_variable(self) -> tuple[Expression, str]:

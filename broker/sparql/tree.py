@@ -355,15 +355,11 @@ class TriplesBlock:
 
 @dataclass(slots=True)
 class Filter:
-    """A FILTER, with the dot that may follow it.
-
-    `follows_triples_without_dot` says that no dot ends the triples before it.
-    """
+    """A FILTER, with the dot that may follow it."""
 
     expression: Expression
     start_offset: int = 0
     end_offset: int = 0
-    follows_triples_without_dot: bool = False
 
 
 @dataclass(slots=True)

@@ -29,28 +29,28 @@ from triplewire.broker.model import (
     Elements,
     GraphStoreWrite,
     JournalReplayRequest,
+    Portions,
     QuadDelta,
     QuadMatcher,
     Query,
     SnapshotPurpose,
     Splitting,
-    Steps,
     Update,
     VariableValues,
     WriteDeferred,
 )
-from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
-from triplewire.broker.model.quad_sets import list_graphs
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
 from triplewire.broker.readings.declared import DeclaredReadings
 from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.input_order import InputOrder
 from triplewire.broker.readings.planned import PlannedReadings
-from triplewire.broker.readings.step_keys import Progress
-from triplewire.broker.readings.steps import Readings
+from triplewire.broker.readings.portion_keys import Progress
+from triplewire.broker.readings.portions import Readings
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.update.authorization import needs_right_to_append
 from triplewire.broker.update.combined import select_elements
 from triplewire.broker.update.derived import compute_removal_delta
 from triplewire.broker.update.effects import Effect
@@ -196,7 +196,7 @@ class EmbeddedStore:
         """Apply the update of an input. Its displaced readings get inference and validation like the others."""
         rights = update.rights
         if progress := self.idempotency_tracker.find_progress(update):
-            raise WriteDeferred(self._plan_remaining_steps(update, elements, progress))
+            raise WriteDeferred(self._plan_remaining_portions(update, elements, progress))
         if (declared := self._find_declared_readings(update, elements)) is not None:
             if elements.is_trial:
                 raise WriteDeferred(self.input_order.propose_cuts(declared))
@@ -215,7 +215,7 @@ class EmbeddedStore:
             )
             before_write(delta)
         elif (deferral := self.input_order.find_deferral(readings)) is not None:
-            if isinstance(deferral, Steps):  # a refusal must come before the first step
+            if isinstance(deferral, Portions):  # a refusal must come before the first portion
                 before_write(delta)
                 self.derivers.check_violations(delta, rights)
             raise WriteDeferred(deferral)
@@ -248,7 +248,7 @@ class EmbeddedStore:
         # The reasoner expects the delta that it has computed last to be the one that is written.
         return plan, self.derivers.add_consequences(plan.delta, update.rights).with_elements(plan.outcomes, displaced)
 
-    def _plan_remaining_steps(self, update: Update, elements: Elements, progress: Progress) -> Deferral:
+    def _plan_remaining_portions(self, update: Update, elements: Elements, progress: Progress) -> Deferral:
         if not progress.remaining_indexes:  # the input has set the rest aside
             raise UpdateAlreadyApplied(None, was_graph_created=False, created_graph_iri="")
         rest = select_elements(update, elements, progress.remaining_indexes)
@@ -376,7 +376,7 @@ class EmbeddedStore:
         if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
-        if request is not None and _needs_right_to_append(delta, request.rights):
+        if request is not None and needs_right_to_append(delta, request.rights):
             delta = replace(delta, is_append_only=True)
         if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
@@ -450,11 +450,3 @@ def _refuse_unchanged(effects: Iterable[Effect], rights: Rights) -> None:
     graphs = {quad.graph_name for effect in effects for quad in effect.deleted | effect.inserted}
     if all(rights.may_read(graph_name_for_rights(graph)) for graph in graphs):
         raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
-
-
-def _needs_right_to_append(delta: QuadDelta, rights: Rights) -> bool:
-    """Check whether a client inserts into a graph that it may append to, but not write."""
-    if rights.writable_graphs is None:
-        return False
-    graphs = {graph for each in (delta, *delta.displaced) for graph in list_graphs(each.inserted)}
-    return any(not rights.may_write(graph_name_for_rights(graph)) and not is_derived_graph(graph) for graph in graphs)

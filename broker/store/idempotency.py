@@ -44,7 +44,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
-from triplewire.broker.readings.step_keys import Progress, find_step_name, read_progress
+from triplewire.broker.readings.portion_keys import Progress, find_portion_name, read_progress
 from triplewire.broker.rights import strip_issuer
 from triplewire.broker.runtime.file_guard import guard_file
 
@@ -99,12 +99,14 @@ class IdempotencyTracker:
             )
 
     def find_progress(self, update: Update) -> Progress | None:
-        """Return how far the steps of an input's update had got when they were interrupted, or None."""
+        """Return how far the portions of an input's update had got when they were interrupted, or None."""
         elements = update.elements
         if elements is None or not elements.times or elements.splitting is Splitting.NEVER:
             return None
-        last_step = self._receipts.find_last_step(find_step_name(update)) if self._receipts.has_steps else None
-        return None if last_step is None else read_progress(last_step, elements)
+        last_portion = (
+            self._receipts.find_last_portion(find_portion_name(update)) if self._receipts.has_portions else None
+        )
+        return None if last_portion is None else read_progress(last_portion, elements)
 
     def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:
         """Return the receipt of the same request from version 0.3.0, which stored a sender without its issuer."""

@@ -34,7 +34,7 @@ from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_an
 from triplewire.broker.sparql.workarounds.columns import select_star_columns
 from triplewire.broker.update.overlay import NeedsGeneralPlannerError
 from triplewire.broker.update.templates import QuadTemplate, TemplateVariable
-from triplewire.broker.update.where_steps import order_patterns_for_lookup
+from triplewire.broker.update.where_stages import order_patterns_for_lookup
 
 from .query_slots import (
     CompiledQuadPattern,

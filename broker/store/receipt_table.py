@@ -27,13 +27,13 @@ from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReu
 from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.model.key_owners import split_key_owner
-from triplewire.broker.readings.step_keys import FINISHED, STEP_SENDER, derive_step_name
+from triplewire.broker.readings.portion_keys import FINISHED, PORTION_SENDER, derive_portion_name
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 MAX_NUMBERED_KEY_PREFIXES = 10_000
 MAX_RECEIPTS_PER_KEY_PREFIX = 10
 MAX_BUSY_KEY_PREFIXES = 1000  # these keep `MAX_BUNDLE_UPDATES` receipts instead
-_MAX_FINISHED_STEP_NAMES = 200
+_MAX_FINISHED_PORTION_NAMES = 200
 _EXPIRED_RECEIPT_PURGE_INTERVAL_MS = 60_000
 
 _Value = TypeVar("_Value")
@@ -137,7 +137,7 @@ class IdempotencyReceiptTable:
         self._busy_key_prefixes: OrderedDict[tuple[str, str], None] = OrderedDict()  # each with its sender
         self._users_by_client: dict[str, set[str]] = {}  # the senders that have a user tag
         self._next_purge_at_ms = 0
-        self._finished_step_names: dict[str, None] = {}  # an ordered set
+        self._finished_portion_names: dict[str, None] = {}  # an ordered set
 
     def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
         """Return the stored outcome of the request with this sender and idempotency key, or None if it is new.
@@ -162,13 +162,13 @@ class IdempotencyReceiptTable:
         return receipt
 
     @property
-    def has_steps(self) -> bool:
-        """Whether any step of a message has a receipt."""
-        return self._receipts_by_key_prefix.has_sender(STEP_SENDER)
+    def has_portions(self) -> bool:
+        """Whether any portion of a message has a receipt."""
+        return self._receipts_by_key_prefix.has_sender(PORTION_SENDER)
 
-    def find_last_step(self, name: str) -> IdempotencyReceipt | None:
-        """Return the receipt of the last applied step whose key has this name, or None."""
-        receipts = self._receipts_by_key_prefix.get(STEP_SENDER, name)
+    def find_last_portion(self, name: str) -> IdempotencyReceipt | None:
+        """Return the receipt of the last applied portion whose key has this name, or None."""
+        receipts = self._receipts_by_key_prefix.get(PORTION_SENDER, name)
         return receipts[max(receipts)] if receipts else None
 
     def _find_retry(self, senders: Iterable[str], key: str, fingerprint: str) -> IdempotencyReceipt | None:
@@ -200,8 +200,8 @@ class IdempotencyReceiptTable:
 
     def add(self, receipt: IdempotencyReceipt) -> None:
         """Store the outcome of an applied request under its sender and idempotency key."""
-        if (receipt.sender_client_id, receipt.request_digest) == (STEP_SENDER, FINISHED):
-            self._remove_steps(receipt.key.rpartition(":")[0])
+        if (receipt.sender_client_id, receipt.request_digest) == (PORTION_SENDER, FINISHED):
+            self._remove_portions(receipt.key.rpartition(":")[0])
             return
         if receipt.applied_at_ms >= self._next_purge_at_ms:
             self._purge()
@@ -219,27 +219,27 @@ class IdempotencyReceiptTable:
                 self._mark_busy(receipt.sender_client_id, numbered.name)
         elif not self._is_expired(receipt):
             self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
-        if self.has_steps:
-            name = derive_step_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
-            if self.find_last_step(name):
-                self._retire_steps(name)
+        if self.has_portions:
+            name = derive_portion_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
+            if self.find_last_portion(name):
+                self._retire_portions(name)
 
-    def _retire_steps(self, name: str) -> None:
-        """Forget the steps of a finished message, but not at once, because Kafka can roll its last step back."""
-        self._finished_step_names[name] = None
-        if len(self._finished_step_names) > _MAX_FINISHED_STEP_NAMES:
-            oldest = next(iter(self._finished_step_names))
-            del self._finished_step_names[oldest]
-            self._remove_steps(oldest)
+    def _retire_portions(self, name: str) -> None:
+        """Forget the portions of a finished message, but not at once, because Kafka can roll its last portion back."""
+        self._finished_portion_names[name] = None
+        if len(self._finished_portion_names) > _MAX_FINISHED_PORTION_NAMES:
+            oldest = next(iter(self._finished_portion_names))
+            del self._finished_portion_names[oldest]
+            self._remove_portions(oldest)
 
-    def _remove_steps(self, name: str) -> None:
-        self._receipts_by_key_prefix.remove(STEP_SENDER, name)
-        self._busy_key_prefixes.pop((STEP_SENDER, name), None)
+    def _remove_portions(self, name: str) -> None:
+        self._receipts_by_key_prefix.remove(PORTION_SENDER, name)
+        self._busy_key_prefixes.pop((PORTION_SENDER, name), None)
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
         """Forget the idempotency key and outcome of a request whose change was rolled back."""
-        name = derive_step_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
-        self._finished_step_names.pop(name, None)
+        name = derive_portion_name(receipt.sender_client_id, receipt.key, receipt.request_digest)
+        self._finished_portion_names.pop(name, None)
         if numbered := _parse_numbered_key(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
             receipts.pop(numbered.number, None)
@@ -251,11 +251,11 @@ class IdempotencyReceiptTable:
     def list_receipts(self) -> list[IdempotencyReceipt]:
         """Return the outcomes of all remembered requests, ordered so that passing each to `add` rebuilds the table."""
         numbered = (receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values())
-        if finished := self._finished_step_names:
+        if finished := self._finished_portion_names:
             numbered = (
                 receipt
                 for receipt in numbered
-                if receipt.sender_client_id != STEP_SENDER or receipt.key.rpartition(":")[0] not in finished
+                if receipt.sender_client_id != PORTION_SENDER or receipt.key.rpartition(":")[0] not in finished
             )
         return [*numbered, *self._receipts_by_opaque_key.values()]
 

@@ -14,7 +14,9 @@ from dataclasses import replace
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.model.derived_graphs import refuse_derived_graphs
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import is_derived_graph, refuse_derived_graphs
+from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern
@@ -140,3 +142,11 @@ def restrict_named_graphs(where: str, named: Iterable[NamedNode]) -> str:
                 node.graph_name.start_offset, node.graph_name.end_offset, str(UNREADABLE_GRAPH_PLACEHOLDER)
             )
     return rewriter.text()
+
+
+def needs_right_to_append(delta: QuadDelta, rights: Rights) -> bool:
+    """Check whether a client inserts into a graph that it may append to, but not write."""
+    if rights.writable_graphs is None:
+        return False
+    graphs = {graph for each in (delta, *delta.displaced) for graph in list_graphs(each.inserted)}
+    return any(not rights.may_write(graph_name_for_rights(graph)) and not is_derived_graph(graph) for graph in graphs)

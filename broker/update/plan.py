@@ -55,7 +55,7 @@ from .operations import (
     Operation,
 )
 from .staged import PendingQuadChanges
-from .template_parts import fill_template, serialize_insert_template
+from .template_fragments import fill_template, serialize_insert_template
 from .templates import GraphRef, reject_quads_with_placeholders
 from .transfers import serialize_transfer, serialize_with_markers
 

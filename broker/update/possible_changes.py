@@ -61,7 +61,7 @@ from .operations import (
     UpdateOperationParser,
 )
 from .plain_data import parse_single_data_block
-from .template_parts import fill_template
+from .template_fragments import fill_template
 
 NO_CHANGES = PossibleDatasetChanges(frozenset())
 _DUMMY_IRI = NamedNode("urn:x-triplewire:any")

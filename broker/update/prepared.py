@@ -2,7 +2,7 @@
 
 Theory of operation. A request is split into operations, and each of those into its shape and its terms (`split.py`).
 An input has done that already. The first operation of a shape is checked by the guard, parsed, and compiled to a
-`PreparedOperation`: its WHERE clause becomes index lookups (`where_steps.py`), and each quad of its templates four
+`PreparedOperation`: its WHERE clause becomes index lookups (`where_stages.py`), and each quad of its templates four
 indexes into a solution. The operations then run in order on an overlay of the store (`overlay.py`), so each sees the
 changes of the earlier ones. The rows of a VALUES block belong to one operation, and all see the same state.
 
@@ -35,9 +35,9 @@ from .expressions import Slots, read_clock
 from .general_planner import WhereClauseEvaluator
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
 from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
-from .template_parts import split_template
+from .template_fragments import split_template
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
-from .where_steps import MAX_SOLUTIONS, NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
+from .where_stages import MAX_SOLUTIONS, NOW, QuadSlots, SlotTable, Stage, WhereClauseCompiler
 
 # A quad of a template and, if a lookup has the same object, that lookup's pattern and the slot of its match.
 _QuadToBuild: TypeAlias = tuple[QuadSlots, tuple[QuadSlots, int] | None]
@@ -151,7 +151,7 @@ class PreparedOperation:
     initial_values: Slots  # of the slots after the parameters
     values_slots: Sequence[int]
     now_slot: int | None
-    where_steps: Sequence[Step]
+    where_stages: Sequence[Stage]
     blank_node_slots: Sequence[int]
     delete_template: Sequence[_QuadToBuild]
     insert_template: Sequence[_QuadToBuild]
@@ -177,7 +177,7 @@ class PreparedOperation:
         )
         table = SlotTable(parameter_count)
         compiler = WhereClauseCompiler(table, base_iri)
-        steps = compiler.compile(node.where, graph)
+        stages = compiler.compile(node.where, graph)
         delete, insert = [
             QuadTemplate.from_quad_block(block or tree.QuadBlock(()), base_iri)
             for block in (node.delete_template, node.insert_template)
@@ -194,7 +194,7 @@ class PreparedOperation:
             initial_values=table.initial_values,
             values_slots=compiler.values_slots,
             now_slot=table.slot_by_term.get(NOW),
-            where_steps=steps,
+            where_stages=stages,
             blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
             delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
             insert_template=[(quad, None) for quad in insert_slots],
@@ -213,8 +213,8 @@ class PreparedOperation:
         if self.now_slot is not None:
             slots[self.now_slot] = read_clock()
         solutions = self._start_solutions(slots, operation.values_rows, overlay) if self.values_slots else [slots]
-        for step in self.where_steps:
-            solutions = step(solutions, overlay)
+        for stage in self.where_stages:
+            solutions = stage(solutions, overlay)
         overlay.reserve_quads(len(solutions) * self.quads_per_solution)
         for slot in self.blank_node_slots:
             for slots in solutions:
@@ -244,7 +244,7 @@ class PreparedOperation:
 
 
 class _SharedPart:
-    """A compiled part of a template that many solutions may fill in the same way (`template_parts.py`)."""
+    """A compiled part of a template that many solutions may fill in the same way (`template_fragments.py`)."""
 
     def __init__(self, part: QuadTemplate, table: SlotTable, graph: TemplateTerm) -> None:
         self._template = [(table.find_quad_slots(quad, graph), None) for quad in part.quads]

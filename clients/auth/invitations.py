@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+from triplewire.clients.protocol.flows import HttpFlow, HttpRequestAction, HttpRequestFlows
 from triplewire.clients.settings import ClientSettings
 
 _JSON = "application/json"
@@ -25,20 +25,20 @@ class InvitationFlows:
         """Invite a person, and return the broker's response with the code for the link."""
         form = urlencode({"name": name, "role": role, "expires_in": expires_in_s}, errors="replace").encode()
         headers = {"content-type": "application/x-www-form-urlencoded"}
-        return (yield from self._request_json(HttpRequestStep("POST", self._url, (), headers, form), "code"))
+        return (yield from self._request_json(HttpRequestAction("POST", self._url, (), headers, form), "code"))
 
     def list_invitations(self) -> HttpFlow[list[dict[str, Any]]]:
         """Return all invitations."""
         document = yield from self._request_json(
-            HttpRequestStep("GET", self._url, is_safe_to_retry=True), "invitations"
+            HttpRequestAction("GET", self._url, is_safe_to_retry=True), "invitations"
         )
         return list(document["invitations"])
 
     def revoke(self, name: str) -> HttpFlow[None]:
         """Revoke a person's invitation."""
-        yield from self._requests.request_or_raise(HttpRequestStep("DELETE", self._url, (("name", name),)), _JSON)
+        yield from self._requests.request_or_raise(HttpRequestAction("DELETE", self._url, (("name", name),)), _JSON)
 
-    def _request_json(self, call: HttpRequestStep, required_key: str) -> HttpFlow[dict[str, Any]]:
+    def _request_json(self, call: HttpRequestAction, required_key: str) -> HttpFlow[dict[str, Any]]:
         reply = yield from self._requests.request_or_raise(call, _JSON)
         try:
             document = json.loads(reply.body)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from triplewire.broker.errors import ClientError
 from triplewire.broker.wire.address_proof import ADDRESS_KEY_HEADER, ADDRESS_URL_PATH, AddressRole, is_valid_signature
 from triplewire.clients.protocol.failures import classify_failure
-from triplewire.clients.protocol.flows import HttpFlow, HttpReply, HttpRequestStep
+from triplewire.clients.protocol.flows import HttpFlow, HttpReply, HttpRequestAction
 from triplewire.clients.settings import ClientSettings
 
 from .credentials import CredentialsFile, StoredCredentials
@@ -133,7 +133,7 @@ class Logins:
         if not logins or not token_url.endswith(TOKEN_URL_PATH):
             return None
         url, nonce = token_url.removesuffix(TOKEN_URL_PATH), secrets.token_urlsafe(16)
-        call = HttpRequestStep("GET", url + ADDRESS_URL_PATH, (("url", url), ("nonce", nonce)))
+        call = HttpRequestAction("GET", url + ADDRESS_URL_PATH, (("url", url), ("nonce", nonce)))
         settings = make_impatient(self._settings) if token_url != self._token_urls[-1] else self._settings
         try:
             reply = yield from request_with_retries(call, settings, f"no token for {self._identity!r} from {url}")
@@ -161,7 +161,7 @@ class Logins:
         # The user has accepted any certificate only for the listed addresses.
         if not home.endswith(TOKEN_URL_PATH) or (home.startswith("https:") and not self._settings.verify):
             return None
-        call = HttpRequestStep("GET", home.removesuffix(TOKEN_URL_PATH) + ADDRESS_URL_PATH)
+        call = HttpRequestAction("GET", home.removesuffix(TOKEN_URL_PATH) + ADDRESS_URL_PATH)
         try:
             reply = yield from request_with_retries(call, make_impatient(self._settings), "no address key")
         except ClientError:

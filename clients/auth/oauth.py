@@ -21,8 +21,8 @@ from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.protocol.flows import (
     HttpFlow,
     HttpReply,
-    HttpRequestStep,
-    SleepStep,
+    HttpRequestAction,
+    SleepAction,
     create_retry_backoff,
     parse_error_response,
     retry_delay_s,
@@ -76,7 +76,7 @@ def register_client(
     """
     body = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
     headers = _JSON_HEADERS | ({} if initial_token is None else {"authorization": f"Bearer {initial_token}"})
-    call = HttpRequestStep("POST", url, (), headers, json.dumps(body).encode())
+    call = HttpRequestAction("POST", url, (), headers, json.dumps(body).encode())
     reply = yield from request_with_retries(call, settings, f"{identity!r} can't register at {url}")
     document = _parse_json_object(reply, url)
     credentials = document.get("credentials", document)
@@ -94,7 +94,7 @@ def request_sepa_token(url: str, secret: ClientSecret, settings: ClientSettings)
     Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`.
     """
     headers = {**_JSON_HEADERS, "authorization": _basic_auth_header(secret.client_id, secret.secret)}
-    call = HttpRequestStep("POST", url, (), headers)
+    call = HttpRequestAction("POST", url, (), headers)
     reply = yield from request_with_retries(call, settings, _describe_token_refusal(url, secret))
     return _parse_token_response(reply, url)
 
@@ -149,15 +149,15 @@ def _oauth_metadata_url(issuer: str, name: str) -> str:
 
 
 def _fetch_provider_metadata(url: str, settings: ClientSettings) -> HttpFlow[dict[str, Any]]:
-    call = HttpRequestStep("GET", url, (), {"accept": "application/json"}, is_safe_to_retry=True)
+    call = HttpRequestAction("GET", url, (), {"accept": "application/json"}, is_safe_to_retry=True)
     reply = yield from request_with_retries(call, settings, f"no metadata at {url}")
     return _parse_json_object(reply, url)
 
 
-def _build_form_post_request(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpRequestStep:
+def _build_form_post_request(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpRequestAction:
     # RFC 6749, 2.3.1: the ID and the secret are form-encoded before they are joined.
     basic = _basic_auth_header(quote_plus(secret.client_id), quote_plus(secret.secret))
-    return HttpRequestStep("POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode())
+    return HttpRequestAction("POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode())
 
 
 def _basic_auth_header(name: str, secret: str) -> str:
@@ -196,7 +196,7 @@ def _parse_json_object(reply: HttpReply, url: str) -> dict[str, Any]:
     return document
 
 
-def request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_context: str) -> HttpFlow[HttpReply]:
+def request_with_retries(call: HttpRequestAction, settings: ClientSettings, error_context: str) -> HttpFlow[HttpReply]:
     """Send a request, and return its successful response. Retry while the server is unreachable or busy."""
     retries = 0
     backoff = create_retry_backoff(settings)
@@ -207,7 +207,7 @@ def request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_
         except ConnectionLost:
             if retries >= settings.retries:
                 raise
-            yield SleepStep(backoff.next_delay_s())
+            yield SleepAction(backoff.next_delay_s())
         else:
             if 200 <= reply.status < 300:
                 return reply
@@ -215,5 +215,5 @@ def request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_
             kind = classify_failure(refusal)
             if not (kind.is_deferral or kind.is_unreachable) or retries >= settings.retries:
                 raise BrokerRefused(refusal.code, refusal.status, f"{error_context}: {refusal.description}")
-            yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), settings))
+            yield SleepAction(retry_delay_s(reply, backoff.next_delay_s(), settings))
         retries += 1

@@ -24,10 +24,10 @@ from triplewire.clients.protocol.flows import (
     ConnectFailed,
     HttpFlow,
     HttpReply,
-    HttpRequestStep,
+    HttpRequestAction,
     Method,
     ResponseTimedOut,
-    SleepStep,
+    SleepAction,
     SparqlRequestFlows,
     create_retry_backoff,
     parse_error_response,
@@ -48,7 +48,7 @@ class CommandFlows(SparqlRequestFlows):
         self._update_url = update_url
         self._probe_flows = SparqlRequestFlows(settings, authorization)
 
-    def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
+    def request(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request like the base class, but raise `BrokerRefused` if a response leaves a write in doubt."""
         if call.is_safe_to_retry:
             return (yield from super().request(call, accept))
@@ -63,7 +63,7 @@ class CommandFlows(SparqlRequestFlows):
         """Print the broker's advice to standard error."""
         print(escape_control_characters(f"warning: {warning}"), file=sys.stderr)
 
-    def write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
+    def write(self, call: HttpRequestAction) -> HttpFlow[HttpReply]:
         """Send an update or a document so that it is applied at most once, and return the successful response."""
         call = replace(call, headers={"idempotency-key": uuid.uuid4().hex, **call.headers})
         try:
@@ -75,10 +75,10 @@ class CommandFlows(SparqlRequestFlows):
         with noting_doubt():
             return (yield from self._repeat_write(call, first_error))
 
-    def _repeat_write(self, call: HttpRequestStep, first_error: ClientError) -> HttpFlow[HttpReply]:
+    def _repeat_write(self, call: HttpRequestAction, first_error: ClientError) -> HttpFlow[HttpReply]:
         backoff = create_retry_backoff(self._settings)
         for _ in range(self._settings.retries):
-            yield SleepStep(backoff.next_delay_s())
+            yield SleepAction(backoff.next_delay_s())
             recognizes_keys = False
             try:
                 recognizes_keys = yield from self._probe_flows.probe_keys(self._update_url, Method.POST)
@@ -102,7 +102,7 @@ class BrokerRequests(Closing):
         self.flows = CommandFlows(update_url, settings, authorization)
         self.driver = HttpDriver(settings, transport=WaitingTransport(settings, timeout_s))
 
-    def send(self, call: HttpRequestStep) -> HttpReply:
+    def send(self, call: HttpRequestAction) -> HttpReply:
         """Send a request for JSON, and return the response, which may be an error.
 
         Raises:

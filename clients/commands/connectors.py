@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import click
 
-from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.protocol.flows import HttpRequestAction
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
@@ -177,7 +177,7 @@ def _request_pages(
             parameters: Mapping[str, int] | None = first_page
             while parameters is not None:
                 query = tuple((name, str(value)) for name, value in parameters.items())
-                reply = requests.send(HttpRequestStep(method, page_url, query, is_safe_to_retry=is_read))
+                reply = requests.send(HttpRequestAction(method, page_url, query, is_safe_to_retry=is_read))
                 try:
                     document = json.loads(reply.body)
                     if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:

@@ -12,7 +12,7 @@ from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, GraphNotF
 from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.wire.media import N_QUADS, bare_media_type
 from triplewire.clients.protocol.addresses import EndpointUrls
-from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.protocol.flows import HttpRequestAction
 
 from .common import CredentialAndTlsOptions
 
@@ -31,7 +31,7 @@ def download_quads(url: str, access: CredentialAndTlsOptions, graph: Selection) 
         selection = graph.value
     graph_store_url = EndpointUrls.from_url(url).graph_store
     parameters = (("export", selection),)
-    call = HttpRequestStep("GET", graph_store_url, parameters, is_safe_to_retry=True, is_response_streamed=True)
+    call = HttpRequestAction("GET", graph_store_url, parameters, is_safe_to_retry=True, is_response_streamed=True)
     with access.create_requests(url) as requests:
         reply = requests.driver.run_flow(requests.flows.request_or_raise(call, N_QUADS.media_type))
         if bare_media_type(reply.headers.get("content-type")) != N_QUADS.media_type:

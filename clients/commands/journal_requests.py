@@ -11,7 +11,7 @@ import click
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
-from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.protocol.flows import HttpRequestAction
 from triplewire.clients.settings import ClientSettings
 
 from .common import ADMINISTRATOR_HINT, CredentialAndTlsOptions
@@ -40,7 +40,7 @@ class JournalEndpoint:
             BrokerRefused, BrokerMisbehaved, click.ClickException: The broker has not done what was asked.
         """
         url = f"{self.url.rstrip('/')}{self.path}{subpath}"
-        call = HttpRequestStep("POST", url, headers=headers or {}, body=content, is_safe_to_retry=is_read)
+        call = HttpRequestAction("POST", url, headers=headers or {}, body=content, is_safe_to_retry=is_read)
         with self.access.create_requests(self.url, None if is_read else ClientSettings(retries=0)) as requests:
             reply = requests.send(call)
         if 200 <= reply.status < 300:

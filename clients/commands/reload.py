@@ -16,7 +16,7 @@ from triplewire.broker.outbound.proxies import find_proxy
 from triplewire.broker.runtime.tls import client_context
 from triplewire.broker.wire.reload import CLIENT_PORT_HEADER, RELOAD_URL_PATH
 from triplewire.clients.protocol.failures import FailureKind, classify_failure
-from triplewire.clients.protocol.flows import ConnectFailed, HttpReply, HttpRequestStep, parse_error_response
+from triplewire.clients.protocol.flows import ConnectFailed, HttpReply, HttpRequestAction, parse_error_response
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
@@ -75,7 +75,7 @@ def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, 
     """
     headers = fetch_authorization_headers(url, access)
     parameters = urlencode({name: "true" for name, is_set in flags.items() if is_set})
-    call = HttpRequestStep(
+    call = HttpRequestAction(
         "POST", f"{url.rstrip('/')}{RELOAD_URL_PATH}?{parameters}", headers=headers, is_safe_to_retry=flags["dry_run"]
     )
     try:
@@ -101,7 +101,7 @@ def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, 
     raise click.ClickException(reason)
 
 
-def _post_directly(call: HttpRequestStep, access: CredentialAndTlsOptions) -> HttpReply:
+def _post_directly(call: HttpRequestAction, access: CredentialAndTlsOptions) -> HttpReply:
     """Send an empty POST request, and return the response.
 
     A broker without authentication requires the client's local port in a header (`gates/web/reload.py`). So this

@@ -11,7 +11,7 @@ import click
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.prefixes import escape_control_characters
-from triplewire.clients.protocol.flows import HttpRequestStep
+from triplewire.clients.protocol.flows import HttpRequestAction
 from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls
@@ -57,7 +57,7 @@ def fetch_health(url: str, access: CredentialAndTlsOptions) -> dict[str, Any]:
     """Request /health once. The usual client would retry the 503 with which a stuck broker reports its state."""
     settings = ClientSettings(retries=0)
     with access.limit_wait(settings.timeout_s).create_requests(url, settings) as requests:
-        reply = requests.send(HttpRequestStep("GET", f"{url.rstrip('/')}/health", is_safe_to_retry=True))
+        reply = requests.send(HttpRequestAction("GET", f"{url.rstrip('/')}/health", is_safe_to_retry=True))
     text = reply.body.decode(errors="replace")
     try:
         health = json.loads(text)

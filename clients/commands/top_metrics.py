@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.flows import HttpRequestFlows, HttpRequestStep
+from triplewire.clients.protocol.flows import HttpRequestAction, HttpRequestFlows
 from triplewire.clients.protocol.http_drivers import HttpDriver
 from triplewire.clients.settings import ClientSettings
 
@@ -136,7 +136,7 @@ class MetricsClient:
             BrokerRefused: The client lacks the scope admin, or the server has no metrics.
             BrokerMisbehaved: The response is not a broker's metrics.
         """
-        call = HttpRequestStep("GET", self._url, is_safe_to_retry=True)
+        call = HttpRequestAction("GET", self._url, is_safe_to_retry=True)
         reply = self._driver.run_flow(self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4"))
         return MetricsSnapshot.parse(reply.body.decode("utf-8", "replace"), time.monotonic())
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_UPDATES, encode_bundle
 from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome
 from triplewire.clients.protocol.failures import classify_status
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, UpdateReceipt
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, UpdateReceipt
 
 from .outbox import QueuedUpdate, get_update_text
 
@@ -72,10 +72,10 @@ class UpdateBundler:
         return self._replies_by_number.pop(queued.sequence_number, None)
 
 
-def build_bundle_request(url: str, bundle: Sequence[QueuedUpdate]) -> HttpRequestStep:
+def build_bundle_request(url: str, bundle: Sequence[QueuedUpdate]) -> HttpRequestAction:
     """Build the HTTP request for several updates."""
     body = encode_bundle(queued.update.operation for queued in bundle)
-    return HttpRequestStep("POST", url, (), {"content-type": BUNDLE_MEDIA_TYPE, "prefer": "receipt"}, body)
+    return HttpRequestAction("POST", url, (), {"content-type": BUNDLE_MEDIA_TYPE, "prefer": "receipt"}, body)
 
 
 def _parse_outcomes(reply: HttpReply) -> list[HttpReply]:

@@ -40,7 +40,7 @@ from triplewire.clients.protocol.delivery import (
 from triplewire.clients.protocol.flows import (
     ConnectionSilent,
     HttpReply,
-    HttpRequestStep,
+    HttpRequestAction,
     SparqlRequestFlows,
     UpdateReceipt,
     build_update_request,
@@ -294,7 +294,9 @@ class UpdateOutboxSender:
         call = build_update_request(url, update.operation, update.http_method)
         return await self._request(call, [queued], detects_silence=detects_silence)
 
-    async def _request(self, call: HttpRequestStep, bundle: list[QueuedUpdate], *, detects_silence: bool) -> HttpReply:
+    async def _request(
+        self, call: HttpRequestAction, bundle: list[QueuedUpdate], *, detects_silence: bool
+    ) -> HttpReply:
         call = replace(call, before_body=partial(self._mark_sent, bundle))
         response = self._driver.run_flow(self._flows.request(call, "application/json"))
         if not detects_silence:

@@ -19,7 +19,7 @@ from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, Method, SparqlRequestFlows
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, Method, SparqlRequestFlows
 from triplewire.clients.protocol.histories import Parameters, build_points_request, locate_histories
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.prefixes import fetch_prefixes
@@ -200,7 +200,7 @@ class McpBrokerClient:
         await self._driver.close()
 
     async def _fetch_response_body(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
-        call = HttpRequestStep("GET", url, params, is_safe_to_retry=True, is_response_streamed=True)
+        call = HttpRequestAction("GET", url, params, is_safe_to_retry=True, is_response_streamed=True)
         reply = await self._driver.run_flow(self._flows.request_or_raise(call, accept))
         data = bytearray()
 

@@ -2,7 +2,7 @@
 
 Tokens come from a user's function or from `ClientCredentials`. Protocol code first calls `known()`, which
 does no I/O. If that returns no token, the code that does the I/O calls `token()`, or `token_async()` under
-asyncio. An HTTP flow requests this by yielding `FetchTokenStep`.
+asyncio. An HTTP flow requests this by yielding `FetchTokenAction`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = [
     "RENEWAL_REQUEST_ALIAS",
     "Authorization",
     "BearerToken",
-    "FetchTokenStep",
+    "FetchTokenAction",
     "FunctionTokenSource",
     "FunctionTokens",
     "SessionTokenState",
@@ -61,7 +61,7 @@ FunctionTokens = FunctionTokenSource
 
 
 @dataclass(frozen=True, slots=True)
-class FetchTokenStep:
+class FetchTokenAction:
     """An instruction, yielded by I/O-free protocol code, to fetch a bearer token other than the refused one."""
 
     token_source: TokenSource
@@ -77,10 +77,10 @@ def as_token_source(authorization: Authorization | None) -> TokenSource:
 
 def obtain_token(
     source: TokenSource, refused: str | None = None
-) -> Generator[FetchTokenStep, BearerToken, BearerToken]:
-    """Return the source's cached token, or else yield a `FetchTokenStep` and return the token sent back."""
+) -> Generator[FetchTokenAction, BearerToken, BearerToken]:
+    """Return the source's cached token, or else yield a `FetchTokenAction` and return the token sent back."""
     cached = source.known(refused)
-    return cached if cached is not None else (yield FetchTokenStep(source, refused))
+    return cached if cached is not None else (yield FetchTokenAction(source, refused))
 
 
 class SessionTokenState:

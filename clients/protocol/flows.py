@@ -1,10 +1,10 @@
 """The client side of the SPARQL 1.1 Protocol and the Graph Store Protocol, as generators without I/O.
 
-Such a generator is a *flow*. It yields steps, is sent their outcomes, and returns its result::
+Such a generator is a *flow*. It yields actions, is sent their outcomes, and returns its result::
 
-    HttpRequestStep   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
+    HttpRequestAction   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
     Wait       -> None          sleep
-    FetchTokenStep -> BearerToken   fetch a token (see `authorization.py`)
+    FetchTokenAction -> BearerToken   fetch a token (see `authorization.py`)
 
 The blocking and the asyncio driver in `http_drivers.py` run the same flows. A test can run a flow by hand,
 with `next(flow)` and `flow.send(HttpReply(...))`.
@@ -32,7 +32,7 @@ from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
 from triplewire.clients.settings import ClientSettings
 
-from .authorization import Authorization, BearerToken, FetchTokenStep, as_token_source, obtain_token
+from .authorization import Authorization, BearerToken, FetchTokenAction, as_token_source, obtain_token
 from .failures import FOREIGN_ERROR_CODE, classify_failure
 
 logger = logging.getLogger("triplewire.clients")
@@ -82,7 +82,7 @@ class ConnectionSilent(ConnectionLost):
 
 
 @dataclass(frozen=True, slots=True)
-class HttpRequestStep:
+class HttpRequestAction:
     """An instruction, yielded by I/O-free protocol code, to send one HTTP request.
 
     Attributes:
@@ -118,13 +118,13 @@ class HttpReply:
 
 
 @dataclass(frozen=True, slots=True)
-class SleepStep:
+class SleepAction:
     """An instruction, yielded by I/O-free protocol code, to sleep for a number of seconds."""
 
     seconds: float
 
 
-HttpFlow: TypeAlias = Generator[HttpRequestStep | SleepStep | FetchTokenStep, Any, T]
+HttpFlow: TypeAlias = Generator[HttpRequestAction | SleepAction | FetchTokenAction, Any, T]
 
 
 class HttpRequestFlows:
@@ -146,7 +146,7 @@ class HttpRequestFlows:
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
 
-    def request_or_raise(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
+    def request_or_raise(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request as `request` does, and return its successful response.
 
         Raises:
@@ -165,7 +165,7 @@ class HttpRequestFlows:
         """Log the broker's advice about a successful response."""
         logger.warning("%s", warning)
 
-    def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
+    def request(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
 
         The request is retried if the broker is busy, and once with a new token after a 401. A read is also retried if
@@ -190,23 +190,23 @@ class HttpRequestFlows:
                 continue
             if reply.status < 400 or retries >= self._settings.retries or not self._may_retry(call, reply):
                 break
-            yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
+            yield SleepAction(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
         return reply
 
-    def _may_retry(self, call: HttpRequestStep, reply: HttpReply) -> bool:
+    def _may_retry(self, call: HttpRequestAction, reply: HttpReply) -> bool:
         kind = classify_failure(parse_error_response(reply))
         if call.is_safe_to_retry and kind.is_unreachable:
             return not self._fails_over
         return kind.is_deferral
 
-    def _add_headers(self, call: HttpRequestStep, accept: str, token: BearerToken) -> HttpRequestStep:
+    def _add_headers(self, call: HttpRequestAction, accept: str, token: BearerToken) -> HttpRequestAction:
         headers = {**call.headers, "accept": accept}
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
         if self._settings.urgency is not None and not call.is_safe_to_retry:
             headers["priority"] = f"u={self._settings.urgency}"
-        return HttpRequestStep(
+        return HttpRequestAction(
             call.method,
             call.url,
             query_params=call.query_params,
@@ -248,14 +248,14 @@ class SparqlRequestFlows(HttpRequestFlows):
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> HttpFlow[None]:
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
-        call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
+        call = HttpRequestAction("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
         yield from self.write(call)
 
     def add_to_dataset(self, url: str, trig: bytes) -> HttpFlow[None]:
         """Add the graphs of a TriG document to the dataset, by a POST to the Graph Store itself."""
-        yield from self.write(HttpRequestStep("POST", url, (), {"content-type": TRIG.media_type}, trig))
+        yield from self.write(HttpRequestAction("POST", url, (), {"content-type": TRIG.media_type}, trig))
 
-    def write(self, call: HttpRequestStep) -> HttpFlow[HttpReply]:
+    def write(self, call: HttpRequestAction) -> HttpFlow[HttpReply]:
         """Send an update or a document, and return the successful response."""
         reply = yield from self.request_or_raise(call, "application/json")
         if (count := reply.headers.get("triplewire-expired", "")).isdecimal():
@@ -273,14 +273,14 @@ def retry_delay_s(reply: HttpReply, default_s: float, settings: ClientSettings) 
     return min(parse_retry_after(reply.headers, default_s), settings.retry_after_max_s)
 
 
-def build_query_request(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpRequestStep:
+def build_query_request(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpRequestAction:
     """Build the HTTP request for a query (SPARQL 1.1 Protocol, 2.1)."""
     graphs = (
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
     )
     if method is Method.GET:
-        return HttpRequestStep(
+        return HttpRequestAction(
             "GET",
             url,
             (("query", query.sparql), *graphs),
@@ -289,7 +289,7 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
         )
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("query", query.sparql), *graphs)).encode()
-        return HttpRequestStep(
+        return HttpRequestAction(
             "POST",
             url,
             (),
@@ -299,7 +299,7 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
             is_response_streamed=streamed,
         )
     headers = {"content-type": "application/sparql-query"}
-    return HttpRequestStep(
+    return HttpRequestAction(
         "POST",
         url,
         graphs,
@@ -310,7 +310,7 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
     )
 
 
-def build_update_request(url: str, update: Update, method: Method) -> HttpRequestStep:
+def build_update_request(url: str, update: Update, method: Method) -> HttpRequestAction:
     """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2).
 
     Raises:
@@ -327,9 +327,9 @@ def build_update_request(url: str, update: Update, method: Method) -> HttpReques
         headers["idempotency-key"] = update.idempotency_key
     if update.call is not None or method is Method.URL_ENCODED_POST:
         body = urlencode((*encode_operation(update).items(), *graphs)).encode()
-        return HttpRequestStep("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
+        return HttpRequestAction("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
     headers |= {"content-type": "application/sparql-update"}
-    return HttpRequestStep("POST", url, graphs, headers, update.sparql.encode())
+    return HttpRequestAction("POST", url, graphs, headers, update.sparql.encode())
 
 
 def parse_update_receipt(reply: HttpReply) -> UpdateReceipt:

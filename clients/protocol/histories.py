@@ -23,7 +23,7 @@ from triplewire.jsap.lexical import to_lexical_form
 from triplewire.jsap.terms import ForcedBinding, format_term
 from triplewire.jsap.values import Iri, Text, convert_rdflib_or_numpy_value
 
-from .flows import HttpFlow, HttpReply, HttpRequestFlows, HttpRequestStep, parse_query_response
+from .flows import HttpFlow, HttpReply, HttpRequestAction, HttpRequestFlows, parse_query_response
 
 Time: TypeAlias = datetime | date | str
 Parameters: TypeAlias = tuple[tuple[str, str], ...]
@@ -105,7 +105,7 @@ class PointOptions(TypedDict, total=False):
 
 def list_histories(requests: HttpRequestFlows, query_url: str) -> HttpFlow[list[History]]:
     """Fetch the descriptions of the histories that the client may read."""
-    call = HttpRequestStep("GET", locate_histories(query_url), is_safe_to_retry=True)
+    call = HttpRequestAction("GET", locate_histories(query_url), is_safe_to_retry=True)
     reply = yield from requests.request_or_raise(call, "application/json")
     try:
         return [_decode_history(member) for member in json.loads(reply.body)["histories"]]
@@ -201,13 +201,13 @@ def locate_history(query_url: str, name: str) -> str:
     return f"{locate_histories(query_url)}/{name}"
 
 
-def build_points_request(history_url: str, parameters: Parameters) -> HttpRequestStep:
+def build_points_request(history_url: str, parameters: Parameters) -> HttpRequestAction:
     """Build the request for points. With `keys`, it is a form, because a query can be too long for a URL."""
     if "keys" not in dict(parameters):
-        return HttpRequestStep("GET", history_url, parameters, is_safe_to_retry=True)
+        return HttpRequestAction("GET", history_url, parameters, is_safe_to_retry=True)
     headers = {"content-type": "application/x-www-form-urlencoded"}
     body = urlencode(parameters).encode()
-    return HttpRequestStep("POST", f"{history_url}/query", (), headers, body, is_safe_to_retry=True)
+    return HttpRequestAction("POST", f"{history_url}/query", (), headers, body, is_safe_to_retry=True)
 
 
 def locate_histories(query_url: str) -> str:

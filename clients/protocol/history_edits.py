@@ -13,7 +13,7 @@ from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
-from .flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+from .flows import HttpFlow, HttpRequestAction, HttpRequestFlows
 from .histories import Parameters, Time, format_keys, format_time_options
 
 T = TypeVar("T")
@@ -146,7 +146,7 @@ class HistoryEditFlows:
             *((name, str(limit)) for name, limit in limits.items() if limit is not None),
             *_format_dry_run(dry_run),
         )
-        call = HttpRequestStep("DELETE", self._url, parameters, is_safe_to_retry=dry_run)
+        call = HttpRequestAction("DELETE", self._url, parameters, is_safe_to_retry=dry_run)
         return self._request(call, lambda reply: Deletion(reply["deleted"], reply["edit"], reply["kept"]))
 
     def rename(self, key: object, new_key: object, *, dry_run: bool) -> HttpFlow[Rename]:
@@ -157,12 +157,12 @@ class HistoryEditFlows:
                 raise ValueError("the new key is empty")
         new_parameters = ((f"new_{name}", text) for name, text in format_keys(new_key))
         parameters = (*format_keys(key), *new_parameters, *_format_dry_run(dry_run))
-        call = HttpRequestStep("POST", f"{self._url}/rename", parameters, is_safe_to_retry=dry_run)
+        call = HttpRequestAction("POST", f"{self._url}/rename", parameters, is_safe_to_retry=dry_run)
         return self._request(call, lambda reply: Rename(reply["moved"], reply["dropped"], reply["edit"]))
 
     def undo(self, edit: str) -> HttpFlow[int]:
         """Take back an edit, and return the number of restored or removed points."""
-        call = HttpRequestStep("POST", f"{self._url}/undo", (("edit", edit),))
+        call = HttpRequestAction("POST", f"{self._url}/undo", (("edit", edit),))
         return self._request(call, lambda reply: int(reply["restored"] + reply.get("removed", 0)))
 
     def list_edits(self) -> HttpFlow[list[HistoryEdit]]:
@@ -176,12 +176,12 @@ class HistoryEditFlows:
     def fetch_edit_page(self, before: str | None) -> HttpFlow[tuple[list[HistoryEdit], str | None]]:
         """Fetch one page of edits, and the `before` of the next page if there is one."""
         parameters = () if before is None else (("before", before),)
-        call = HttpRequestStep("GET", f"{self._url}/edits", parameters, is_safe_to_retry=True)
+        call = HttpRequestAction("GET", f"{self._url}/edits", parameters, is_safe_to_retry=True)
         return self._request(call, lambda reply: (list(map(_decode_edit, reply["edits"])), reply.get("next")))
 
     def upload(self, tsv: bytes) -> HttpFlow[Backfill]:
         """Add the points of a TSV document. If the broker finds it too large, send each half on its own."""
-        call = HttpRequestStep("POST", self._url, (), {"content-type": TSV_RESULTS_FORMAT.media_type}, tsv)
+        call = HttpRequestAction("POST", self._url, (), {"content-type": TSV_RESULTS_FORMAT.media_type}, tsv)
         try:
             return (yield from self._request(call, _decode_backfill))
         except BrokerRefused as error:
@@ -195,7 +195,7 @@ class HistoryEditFlows:
             result += yield from self.upload(b"\n".join([header, *half, b""]))
         return result
 
-    def _request(self, call: HttpRequestStep, decode: Callable[[Any], T]) -> HttpFlow[T]:
+    def _request(self, call: HttpRequestAction, decode: Callable[[Any], T]) -> HttpFlow[T]:
         reply = yield from self._requests.request_or_raise(call, "application/json")
         try:
             return decode(json.loads(reply.body))

@@ -14,8 +14,16 @@ from triplewire.broker.errors import BrokerMisbehaved, ClientError, format_reaso
 from triplewire.broker.outbound.http import AsyncHttpClient, HttpClient, create_async_http_client, create_http_client
 from triplewire.clients.settings import ClientSettings
 
-from .authorization import BearerToken, FetchTokenStep
-from .flows import ConnectFailed, ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, ResponseTimedOut, SleepStep
+from .authorization import BearerToken, FetchTokenAction
+from .flows import (
+    ConnectFailed,
+    ConnectionDropped,
+    HttpFlow,
+    HttpReply,
+    HttpRequestAction,
+    ResponseTimedOut,
+    SleepAction,
+)
 
 T = TypeVar("T")
 
@@ -50,14 +58,14 @@ class HttpDriver:
             ClientError: The flow failed.
         """
         try:
-            step = next(flow)
+            action = next(flow)
             while True:
                 try:
-                    result = self._perform_io_step(step)
+                    result = self._perform_io_action(action)
                 except (ClientError, KeyboardInterrupt) as error:  # the flow may add a note to an interruption
-                    step = flow.throw(error)
+                    action = flow.throw(error)
                 else:
-                    step = flow.send(result)
+                    action = flow.send(result)
         except StopIteration as stop:
             value: T = stop.value
             return value
@@ -76,22 +84,24 @@ class HttpDriver:
         """Close every pooled connection."""
         self._httpx_client.close()
 
-    def _perform_io_step(self, step: HttpRequestStep | SleepStep | FetchTokenStep) -> HttpReply | BearerToken | None:
-        if isinstance(step, SleepStep):
-            self._sleep(step.seconds)
+    def _perform_io_action(
+        self, action: HttpRequestAction | SleepAction | FetchTokenAction
+    ) -> HttpReply | BearerToken | None:
+        if isinstance(action, SleepAction):
+            self._sleep(action.seconds)
             return None
-        if isinstance(step, FetchTokenStep):
-            return step.token_source.token(step.refused_token)
+        if isinstance(action, FetchTokenAction):
+            return action.token_source.token(action.refused_token)
         try:
-            response = self._httpx_client.send(build_httpx_request(self._httpx_client, step), stream=True)
-            if step.is_response_streamed and response.is_success:
+            response = self._httpx_client.send(build_httpx_request(self._httpx_client, action), stream=True)
+            if action.is_response_streamed and response.is_success:
                 return convert_httpx_response(response, streamed=True)
             try:
                 return convert_httpx_response(response, response.read())
             finally:
                 response.close()
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, step.url) from error
+            raise translate_httpx_error(error, action.url) from error
 
 
 class AsyncHttpDriver:
@@ -122,14 +132,14 @@ class AsyncHttpDriver:
             ClientError: The flow failed.
         """
         try:
-            step = next(flow)
+            action = next(flow)
             while True:
                 try:
-                    result = await self._perform_io_step(step)
+                    result = await self._perform_io_action(action)
                 except ClientError as error:
-                    step = flow.throw(error)
+                    action = flow.throw(error)
                 else:
-                    step = flow.send(result)
+                    action = flow.send(result)
         except StopIteration as stop:
             value: T = stop.value
             return value
@@ -149,27 +159,27 @@ class AsyncHttpDriver:
         """Close every pooled connection."""
         await self._httpx_client.aclose()
 
-    async def _perform_io_step(
-        self, step: HttpRequestStep | SleepStep | FetchTokenStep
+    async def _perform_io_action(
+        self, action: HttpRequestAction | SleepAction | FetchTokenAction
     ) -> HttpReply | BearerToken | None:
-        if isinstance(step, SleepStep):
-            await self._sleep(step.seconds)
+        if isinstance(action, SleepAction):
+            await self._sleep(action.seconds)
             return None
-        if isinstance(step, FetchTokenStep):
-            return await step.token_source.token_async(step.refused_token)
+        if isinstance(action, FetchTokenAction):
+            return await action.token_source.token_async(action.refused_token)
         try:
-            response = await self._httpx_client.send(build_httpx_request(self._httpx_client, step), stream=True)
-            if step.is_response_streamed and response.is_success:
+            response = await self._httpx_client.send(build_httpx_request(self._httpx_client, action), stream=True)
+            if action.is_response_streamed and response.is_success:
                 return convert_httpx_response(response, streamed=True)
             try:
                 return convert_httpx_response(response, await response.aread())
             finally:
                 await response.aclose()
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, step.url) from error
+            raise translate_httpx_error(error, action.url) from error
 
 
-def build_httpx_request(http: HttpClient | AsyncHttpClient, call: HttpRequestStep) -> httpx.Request:
+def build_httpx_request(http: HttpClient | AsyncHttpClient, call: HttpRequestAction) -> httpx.Request:
     """Build an `httpx.Request` from the method, URL, headers, body and timeout in `call`."""
     # Merge the parameters, because an endpoint may have a query string, which httpx would replace even with empty
     # `params`.

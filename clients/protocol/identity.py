@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.jsap.values import Iri
 
-from .flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+from .flows import HttpFlow, HttpRequestAction, HttpRequestFlows
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Identity:
 
 def fetch_identity(requests: HttpRequestFlows, query_url: str) -> HttpFlow[Identity]:
     """Fetch the client's own name and IRI."""
-    call = HttpRequestStep("GET", urljoin(query_url, "whoami"), is_safe_to_retry=True)
+    call = HttpRequestAction("GET", urljoin(query_url, "whoami"), is_safe_to_retry=True)
     reply = yield from requests.request_or_raise(call, "application/json")
     try:
         members = json.loads(reply.body)

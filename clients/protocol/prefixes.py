@@ -7,12 +7,12 @@ from urllib.parse import urljoin
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
 
-from .flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+from .flows import HttpFlow, HttpRequestAction, HttpRequestFlows
 
 
 def fetch_prefixes(requests: HttpRequestFlows, query_url: str) -> HttpFlow[dict[str, str] | None]:
     """Fetch the prefixes that need no declaration. Return None if the server does not publish them."""
-    call = HttpRequestStep("GET", urljoin(query_url, "prefixes"), is_safe_to_retry=True)
+    call = HttpRequestAction("GET", urljoin(query_url, "prefixes"), is_safe_to_retry=True)
     try:
         reply = yield from requests.request_or_raise(call, "application/json")
     except BrokerRefused as error:

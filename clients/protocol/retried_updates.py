@@ -23,7 +23,7 @@ from triplewire.broker.model import QuadCounts, Update
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
 from .failures import classify_failure
-from .flows import ConnectFailed, HttpFlow, Method, SleepStep, SparqlRequestFlows
+from .flows import ConnectFailed, HttpFlow, Method, SleepAction, SparqlRequestFlows
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -82,7 +82,7 @@ class RetriedUpdateFlows:
                     break
                 logger.log(log_level, "an update waits until the server is available: %.300s", error)
                 log_level = logging.DEBUG
-            yield SleepStep(delay_s)
+            yield SleepAction(delay_s)
         raise doubtful_error
 
     def _recognizes_keys(self, url: str, method: Method) -> HttpFlow[bool]:

@@ -16,14 +16,14 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.protocol.authorization import (
     Authorization,
     BearerToken,
-    FetchTokenStep,
+    FetchTokenAction,
     as_token_source,
     obtain_token,
 )
 from triplewire.clients.protocol.flows import (
     HttpReply,
-    HttpRequestStep,
-    SleepStep,
+    HttpRequestAction,
+    SleepAction,
     parse_error_response,
     retry_delay_s,
 )
@@ -32,7 +32,7 @@ from .servers import REDIRECT_STATUSES, RequestRedirectChain, StreamServerSelect
 from .settings import StreamSettings
 
 QueryParameters: TypeAlias = tuple[tuple[str, str], ...]
-ConnectStepGenerator: TypeAlias = Generator[HttpRequestStep | SleepStep | FetchTokenStep, Any, HttpReply]
+ConnectActionGenerator: TypeAlias = Generator[HttpRequestAction | SleepAction | FetchTokenAction, Any, HttpReply]
 
 # Statuses that a single faulty relay can cause.
 _STATUSES_WORTH_ANOTHER_RELAY = REDIRECT_STATUSES | {401, 403, 404}
@@ -65,7 +65,7 @@ class StreamConnector:
         self.has_connected = False  # at least once
         self.last_error: ClientError | None = None  # of the last attempt that failed
 
-    def connect(self) -> ConnectStepGenerator:
+    def connect(self) -> ConnectActionGenerator:
         """Connect to the first server that accepts, and return the response whose body is the stream.
 
         Raises:
@@ -108,11 +108,11 @@ class StreamConnector:
                 self._servers.clear_avoided_relays()
             if not (should_retry and self._settings.reconnect):
                 raise failures[0]
-            yield SleepStep(retry_after_s + self._backoff.next_delay_s())
+            yield SleepAction(retry_after_s + self._backoff.next_delay_s())
 
     def _request_stream(
         self, route: RequestRedirectChain
-    ) -> Generator[HttpRequestStep | FetchTokenStep, Any, tuple[HttpReply, BrokerRefused | None]]:
+    ) -> Generator[HttpRequestAction | FetchTokenAction, Any, tuple[HttpReply, BrokerRefused | None]]:
         """Request the stream, following redirects and retrying once with a new token after a 401.
 
         Returns:
@@ -162,7 +162,7 @@ class StreamConnector:
             return BrokerRefused(error.code, error.status, description)
         return error
 
-    def _build_request(self, route: RequestRedirectChain, token: BearerToken) -> HttpRequestStep:
+    def _build_request(self, route: RequestRedirectChain, token: BearerToken) -> HttpRequestAction:
         headers = {
             "accept": "application/ztreamy-stream, */*;q=0.1",
             "accept-encoding": self._accept_encoding,
@@ -174,7 +174,7 @@ class StreamConnector:
             *self._get_resume_parameters(route.url),
             *self._servers.tracker_query_parameters(route),
         )
-        return HttpRequestStep(
+        return HttpRequestAction(
             "GET",
             route.url,
             params,

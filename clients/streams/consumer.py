@@ -136,7 +136,7 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
 
     def batches(self) -> Generator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.iter_event_batches(self._session.iter_steps())
+        return self._driver.iter_event_batches(self._session.iter_actions())
 
     def close(self) -> None:
         """Stop the iteration and close the connection. May be called from any thread."""
@@ -158,7 +158,7 @@ class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
 
     def batches(self) -> AsyncGenerator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.iter_event_batches(self._session.iter_steps())
+        return self._driver.iter_event_batches(self._session.iter_actions())
 
     async def close(self) -> None:
         """Stop the iteration, even if it runs in another task, and close the connection."""

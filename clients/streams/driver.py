@@ -19,15 +19,15 @@ import httpx
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.outbound.http import create_async_http_client, create_http_client
-from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenAction
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, SleepAction
 from triplewire.clients.protocol.http_drivers import (
     build_httpx_request,
     convert_httpx_response,
     translate_httpx_error,
 )
 
-from .following import ConsumerStepGenerator, EventBatch, ReadResponseChunkStep
+from .following import ConsumerActionGenerator, EventBatch, ReadResponseChunkAction
 from .settings import StreamSettings
 
 _MAX_ERROR_BODY_BYTES = 64 * 1024
@@ -62,26 +62,26 @@ class ConsumerHttpDriver:
         # Opened by httpcore, newest last.
         self._opened_httpcore_streams: deque[Any] = deque(maxlen=_MAX_TRACKED_SOCKETS)
 
-    def iter_event_batches(self, flow: ConsumerStepGenerator) -> Generator[EventBatch]:
+    def iter_event_batches(self, flow: ConsumerActionGenerator) -> Generator[EventBatch]:
         """Perform the I/O that the generator `flow` requests, and yield the batches of events that it produces.
 
         This continues until the generator returns or `stop` is called. Its errors propagate.
         """
         try:
-            step = next(flow)
+            action = next(flow)
             while not self._stop_event.is_set():
-                if isinstance(step, tuple):
-                    yield step
-                    step = next(flow)
+                if isinstance(action, tuple):
+                    yield action
+                    action = next(flow)
                     continue
                 try:
-                    result = self._perform_io_step(step)
+                    result = self._perform_io_action(action)
                 except ClientError as error:
                     if self._stop_event.is_set():
                         return
-                    step = flow.throw(error)
+                    action = flow.throw(error)
                 else:
-                    step = flow.send(result)
+                    action = flow.send(result)
         except StopIteration:
             return
         finally:
@@ -103,24 +103,24 @@ class ConsumerHttpDriver:
         self.stop()
         self._http_client.close()
 
-    def _perform_io_step(
-        self, step: HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep
+    def _perform_io_action(
+        self, action: HttpRequestAction | SleepAction | FetchTokenAction | ReadResponseChunkAction
     ) -> HttpReply | BearerToken | bytes | None:
-        if isinstance(step, SleepStep):
-            self._stop_event.wait(step.seconds)
+        if isinstance(action, SleepAction):
+            self._stop_event.wait(action.seconds)
             return None
-        if isinstance(step, FetchTokenStep):
-            return step.token_source.token(step.refused_token)
+        if isinstance(action, FetchTokenAction):
+            return action.token_source.token(action.refused_token)
         try:
             return (
-                self._open_response(step)
-                if isinstance(step, HttpRequestStep)
+                self._open_response(action)
+                if isinstance(action, HttpRequestAction)
                 else next(self._response_body_chunks, b"")
             )
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, _get_io_step_url(step)) from error
+            raise translate_httpx_error(error, _get_io_action_url(action)) from error
 
-    def _open_response(self, call: HttpRequestStep) -> HttpReply:
+    def _open_response(self, call: HttpRequestAction) -> HttpReply:
         self._close_response()
         request = build_httpx_request(self._http_client, call)
         request.extensions["trace"] = self._track_socket
@@ -166,26 +166,26 @@ class AsyncConsumerHttpDriver:
         self._response: httpx.Response | None = None
         self._response_body_chunks: AsyncIterator[bytes] | None = None
 
-    async def iter_event_batches(self, flow: ConsumerStepGenerator) -> AsyncGenerator[EventBatch]:
+    async def iter_event_batches(self, flow: ConsumerActionGenerator) -> AsyncGenerator[EventBatch]:
         """Perform the I/O that the generator `flow` requests, and yield the batches of events that it produces.
 
         This continues until the generator returns or `close` is called. Its errors propagate.
         """
         try:
-            step = next(flow)
+            action = next(flow)
             while not self._stop_event.is_set():
-                if isinstance(step, tuple):
-                    yield step
-                    step = next(flow)
+                if isinstance(action, tuple):
+                    yield action
+                    action = next(flow)
                     continue
                 try:
-                    result = await self._perform_io_step(step)
+                    result = await self._perform_io_action(action)
                 except ClientError as error:
                     if self._stop_event.is_set():
                         return
-                    step = flow.throw(error)
+                    action = flow.throw(error)
                 else:
-                    step = flow.send(result)
+                    action = flow.send(result)
         except StopIteration:
             return
         finally:
@@ -198,21 +198,23 @@ class AsyncConsumerHttpDriver:
         await self._close_response()
         await self._http_client.aclose()
 
-    async def _perform_io_step(
-        self, step: HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep
+    async def _perform_io_action(
+        self, action: HttpRequestAction | SleepAction | FetchTokenAction | ReadResponseChunkAction
     ) -> HttpReply | BearerToken | bytes | None:
-        if isinstance(step, SleepStep):
+        if isinstance(action, SleepAction):
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._stop_event.wait(), step.seconds)
+                await asyncio.wait_for(self._stop_event.wait(), action.seconds)
             return None
-        if isinstance(step, FetchTokenStep):
-            return await step.token_source.token_async(step.refused_token)
+        if isinstance(action, FetchTokenAction):
+            return await action.token_source.token_async(action.refused_token)
         try:
-            return await self._open_response(step) if isinstance(step, HttpRequestStep) else await self._read_chunk()
+            return (
+                await self._open_response(action) if isinstance(action, HttpRequestAction) else await self._read_chunk()
+            )
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, _get_io_step_url(step)) from error
+            raise translate_httpx_error(error, _get_io_action_url(action)) from error
 
-    async def _open_response(self, call: HttpRequestStep) -> HttpReply:
+    async def _open_response(self, call: HttpRequestAction) -> HttpReply:
         await self._close_response()
         request = build_httpx_request(self._http_client, call)
         response = await self._http_client.send(request, stream=True)
@@ -246,7 +248,7 @@ def _build_timeout(settings: StreamSettings) -> httpx.Timeout:
 class _ErrorResponseReadLimit:
     """Size and time limit for reading the body of an error response, which might never end."""
 
-    def __init__(self, response: httpx.Response, call: HttpRequestStep, settings: StreamSettings) -> None:
+    def __init__(self, response: httpx.Response, call: HttpRequestAction, settings: StreamSettings) -> None:
         self._is_error_response = not response.is_success
         self._deadline = time.monotonic() + _error_body_timeout_s(call, settings)
 
@@ -255,12 +257,12 @@ class _ErrorResponseReadLimit:
         return self._is_error_response and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._deadline
 
 
-def _error_body_timeout_s(call: HttpRequestStep, settings: StreamSettings) -> float:
+def _error_body_timeout_s(call: HttpRequestAction, settings: StreamSettings) -> float:
     return settings.timeout_s if call.response_timeout_s is None else call.response_timeout_s
 
 
 def _set_body_read_timeout(
-    request: httpx.Request, response: httpx.Response, call: HttpRequestStep, settings: StreamSettings
+    request: httpx.Request, response: httpx.Response, call: HttpRequestAction, settings: StreamSettings
 ) -> None:
     """Set the read timeout for the response body. httpcore takes it from the request when it reads the body."""
     if not response.is_success:
@@ -273,5 +275,5 @@ def _set_body_read_timeout(
     request.extensions["timeout"]["read"] = idle_timeout_s
 
 
-def _get_io_step_url(step: HttpRequestStep | ReadResponseChunkStep) -> str:
-    return step.url if isinstance(step, HttpRequestStep) else str(step.reply.streamed_response.url)
+def _get_io_action_url(action: HttpRequestAction | ReadResponseChunkAction) -> str:
+    return action.url if isinstance(action, HttpRequestAction) else str(action.reply.streamed_response.url)

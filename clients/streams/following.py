@@ -46,8 +46,8 @@ from triplewire.broker.wire.items import (
     Item,
     ItemError,
 )
-from triplewire.clients.protocol.authorization import Authorization, FetchTokenStep
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.protocol.authorization import Authorization, FetchTokenAction
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, SleepAction
 from triplewire.clients.settings import create_reconnect_backoff
 
 from .connecting import StreamConnector
@@ -64,7 +64,7 @@ _ZLIB_WINDOW_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-
 
 
 @dataclass(frozen=True, slots=True)
-class ReadResponseChunkStep:
+class ReadResponseChunkAction:
     """Request to the I/O driver to read the next chunk of a streamed response. The result is b"" at the end."""
 
     reply: HttpReply
@@ -87,8 +87,10 @@ class Gap:
 
 
 EventBatch: TypeAlias = tuple[Item, ...]
-ConsumerIoStepOrBatch: TypeAlias = HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep | EventBatch
-ConsumerStepGenerator: TypeAlias = Generator[ConsumerIoStepOrBatch, Any, None]
+ConsumerActionOrBatch: TypeAlias = (
+    HttpRequestAction | SleepAction | FetchTokenAction | ReadResponseChunkAction | EventBatch
+)
+ConsumerActionGenerator: TypeAlias = Generator[ConsumerActionOrBatch, Any, None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,7 +175,7 @@ class ConsumerSession:
         """The position at which the consumer would resume."""
         return self._stream_progress.last_seen
 
-    def iter_steps(self) -> ConsumerStepGenerator:
+    def iter_actions(self) -> ConsumerActionGenerator:
         """Yield the requests, reads and waits for the caller to perform, and the batches of events that result.
 
         The generator returns only if the stream ends and the setting `reconnect` is off.
@@ -214,7 +216,7 @@ class ConsumerSession:
             self._servers.record_disconnect()
             if self._hooks.on_disconnect is not None:
                 self._hooks.on_disconnect(self._disconnect_error)
-            yield SleepStep(self._backoff.next_delay_s())
+            yield SleepAction(self._backoff.next_delay_s())
 
     def mark_event_delivered(self, event: Item) -> None:
         """Record that the application is now processing `event` from the current batch."""
@@ -235,7 +237,7 @@ class ConsumerSession:
         self.mark_delivered_events_processed()
         self._stream_progress.save_position()
 
-    def _deliver_gap_event(self, event: Item) -> ConsumerStepGenerator:
+    def _deliver_gap_event(self, event: Item) -> ConsumerActionGenerator:
         """Report a gap before saving the new position, so that the report is repeated after a kill."""
         self._report_missed_events(event)
         self._unprocessed_events.append(event)
@@ -245,11 +247,11 @@ class ConsumerSession:
         self._mark_all_events_processed()
         self._stream_progress.save_position()
 
-    def _read_stream(self, reply: HttpReply) -> ConsumerStepGenerator:
+    def _read_stream(self, reply: HttpReply) -> ConsumerActionGenerator:
         """Deliver the events of a response. One that the end of the connection has truncated is sent again."""
         reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS, self._log_invalid_event)
         decompressor = StreamDecompressor(reply.headers.get("content-encoding", ""))
-        while data := (yield ReadResponseChunkStep(reply)):
+        while data := (yield ReadResponseChunkAction(reply)):
             self._backoff.reset()
             self._stream_progress.on_data_received()
             for chunk in decompressor.decompress(data):

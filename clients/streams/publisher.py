@@ -19,7 +19,7 @@ from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import HttpFlow, HttpRequestFlows, HttpRequestStep
+from triplewire.clients.protocol.flows import HttpFlow, HttpRequestAction, HttpRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 
 from .settings import StreamSettings
@@ -65,12 +65,12 @@ class PublishRequestFlows(HttpRequestFlows):
                     duplicate_count += int(reply.headers.get(_DUPLICATES_HEADER, "0"))
         return duplicate_count
 
-    def _build_request(self, url: str, body: bytes) -> HttpRequestStep:
+    def _build_request(self, url: str, body: bytes) -> HttpRequestAction:
         headers = {"content-type": "application/json" if self._sends_json else EVENT_MEDIA_TYPE}
         if self._uses_gzip:
             body = gzip.compress(body, 6, mtime=0)
             headers["content-encoding"] = "gzip"
-        return HttpRequestStep("POST", url, (), headers, body, is_safe_to_retry=True)
+        return HttpRequestAction("POST", url, (), headers, body, is_safe_to_retry=True)
 
 
 def _encode_json_bodies(events: Sequence[Item]) -> list[bytes]:

@@ -36,7 +36,7 @@ from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import QuotaResource as Countable
 
 from .entry import StreamEntry
-from .history.history import HistoryIdentity
+from .replay.history import BufferIdentity
 
 _LENGTH_PREFIX = struct.Struct("!I")
 
@@ -64,7 +64,7 @@ class StreamOpened(NamedTuple):
     last_event_number: int
     heartbeat_interval_s: float
     source_graphs: GraphSet
-    history_identity: HistoryIdentity
+    history_identity: BufferIdentity
     history_starts_after: Position
 
 

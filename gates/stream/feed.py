@@ -21,7 +21,7 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 from .entry import StreamEntryBatch
 
@@ -53,7 +53,7 @@ class Feed(Protocol):
     config: StreamConfig
     source_id: str  # appended to the Aggregator-Ids of its events
     source_graphs: GraphSet  # whose data its events carry
-    history: StreamHistory  # includes events that wait for the next batch
+    history: ReplayBuffer  # includes events that wait for the next batch
 
     @property
     def last_sent_event_number(self) -> int:

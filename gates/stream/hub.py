@@ -28,7 +28,7 @@ from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.sources.checkpoint import ReaderCheckpoint
 from triplewire.gates.stream.sources.copy_state import CopyState
 from triplewire.gates.stream.sources.join import MergedStreamsSource
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
 from triplewire.gates.stream.sources.store_sink import StoreSink
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
@@ -70,7 +70,7 @@ class _ManagedStream:
     is_closing: bool = False
     settings_problem: str = ""
 
-    def list_readers(self) -> list[HistoryReader]:
+    def list_readers(self) -> list[ReplayReader]:
         """Return the readers by which the stream copies other streams' events, and stores its own."""
         readers = [*self.event_source.readers] if isinstance(self.event_source, MergedStreamsSource) else []
         if self.store_sink is not None:
@@ -336,16 +336,16 @@ class StreamHub:
             copy_state=copy_state if is_copy else None,
         )
 
-    def _open_input_reader(self, input_name: str, target: Feed) -> HistoryReader:
+    def _open_input_reader(self, input_name: str, target: Feed) -> ReplayReader:
         """Open the reader of a derived stream's input. If both streams are persistent, it continues after a restart."""
         feed = self._streams_by_name[input_name].client_facing_feed
         folder = ensure_stream_folder(self._config, target.config)
         if folder is None or not feed.config.keep:
-            return HistoryReader(feed)
+            return ReplayReader(feed)
         path = folder / f"{target.name}+{input_name}.copied"
         last_number = feed.history.last_event_number
         owner = f"{feed.source_id} {target.source_id}"
-        return HistoryReader(feed, ReaderCheckpoint(path, owner, last_number, default=last_number))
+        return ReplayReader(feed, ReaderCheckpoint(path, owner, last_number, default=last_number))
 
     def _find_mirror_position_path(self, name: str) -> Path | None:
         """Return the file for a configured mirror's position, or None if the broker has no data directory."""
@@ -386,7 +386,7 @@ async def _finish_subscription(managed: _ManagedStream) -> None:
         managed.event_source_task.cancel()  # it would subscribe again
 
 
-async def _wait_while_reading(task: asyncio.Task[None], readers: list[HistoryReader]) -> None:
+async def _wait_while_reading(task: asyncio.Task[None], readers: list[ReplayReader]) -> None:
     """Wait for a task that works off the backlog of `readers`, for as long as they make progress."""
     previous_numbers = None
     while not task.done() and (numbers := [reader.last_read_event_number for reader in readers]) != previous_numbers:

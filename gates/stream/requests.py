@@ -65,7 +65,7 @@ class RequestTarget(NamedTuple):
 class ReplayParameters(NamedTuple):
     """The past events that a consumer requests. A field is None if its parameter is absent.
 
-    See `StreamHistory.replay` for the meaning of the fields.
+    See `ReplayBuffer.replay` for the meaning of the fields.
     """
 
     last_seen_event_id: str | None

@@ -28,7 +28,7 @@ from triplewire.broker.rights import NO_GRAPHS, GraphSet, unite_names
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .history.history import StreamHistory
+from .replay.history import ReplayBuffer
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -62,7 +62,7 @@ def find_configured_source_graphs(config: Config, list_query_graphs: QueryGraphL
     return {name: find(name) for name, stream in config.streams.items() if stream.kind != "none"}
 
 
-def add_earlier_source_graphs(graphs: GraphSet, history: StreamHistory, folder: Path) -> GraphSet:
+def add_earlier_source_graphs(graphs: GraphSet, history: ReplayBuffer, folder: Path) -> GraphSet:
     """Record a persistent stream's source `graphs`, and return them plus those of the older events in its history.
 
     Raises:

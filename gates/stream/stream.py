@@ -29,9 +29,9 @@ from triplewire.broker.wire.items import (
     create_command_event,
     encode_event,
 )
-from triplewire.gates.stream.history.evicted import EvictedEvents
-from triplewire.gates.stream.history.history import StreamHistory
-from triplewire.gates.stream.history.persistent import PersistentHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
+from triplewire.gates.stream.replay.evicted import EvictedEvents
+from triplewire.gates.stream.replay.persistent import PersistentReplayBuffer
 
 from .entry import StreamEntry, StreamEntryBatch
 from .feed import FeedListenersMixin, PublishEventsResult
@@ -71,7 +71,7 @@ class Stream(FeedListenersMixin):
     def __init__(
         self,
         config: StreamConfig,
-        history: StreamHistory,
+        history: ReplayBuffer,
         loop: asyncio.AbstractEventLoop,
         *,
         source_id: str = "",
@@ -322,7 +322,7 @@ class Stream(FeedListenersMixin):
         self._queue_entries_for_listeners([entry])
 
 
-def create_heartbeat(history: StreamHistory, number: int, stream_id: str) -> StreamEntry:
+def create_heartbeat(history: ReplayBuffer, number: int, stream_id: str) -> StreamEntry:
     """Create a heartbeat event whose ID lets a consumer resume after the newest event in `history`.
 
     Like every event, it carries the stream's ID, by which older consumers notice that a relay has restarted.
@@ -361,9 +361,9 @@ def open_stream(
         StoreError: The history file cannot be read or written.
     """
     if config.keep and folder is not None:
-        history = PersistentHistory(name, config, folder / f"{name}.items")
+        history = PersistentReplayBuffer(name, config, folder / f"{name}.items")
         return Stream(config, history, loop, source_id=history.source_id, idle_before_heartbeat_s=heartbeat_after_s)
-    return Stream(config, StreamHistory(name, config), loop, idle_before_heartbeat_s=heartbeat_after_s)
+    return Stream(config, ReplayBuffer(name, config), loop, idle_before_heartbeat_s=heartbeat_after_s)
 
 
 def ensure_stream_folder(config: Config, stream: StreamConfig) -> Path | None:

@@ -45,7 +45,7 @@ class NaiveSpu(Spu):
             self._results = self.evaluate(dataset)
         return self._results
 
-    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
+    def evaluate_in_full(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
         """Evaluate the query again, store the new results, and return how they differ from the previous ones."""
         old_results, new_results = self._results, self.evaluate(dataset)
         if old_results is not None and new_results.rows == old_results.rows:
@@ -65,7 +65,7 @@ class NaiveSpu(Spu):
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Evaluate the query again, and return the change of its results if there is one."""
-        change = self.reevaluate(delta, dataset)
+        change = self.evaluate_in_full(delta, dataset)
         return {UNPARAMETERIZED_QUERY_INSTANCE: change} if change else {}
 
     def evaluate(self, dataset: DatasetView) -> Bindings:

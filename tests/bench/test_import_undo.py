@@ -36,7 +36,7 @@ def build_chunks():
                 f'<urn:s{sensor}>\t<urn:t>\t{moment}\t"{rng.uniform(-10, 30):.2f}"^^{DOUBLE}\n'
                 for moment in times[start : start + POINTS_PER_CHUNK]
             )
-            yield f"?sensor\t?property\t?time\t?value\n{rows}".encode()
+            yield f"?key_sensor\t?key_property\t?time\t?value\n{rows}".encode()
 
 
 @pytest.mark.timeout(900)
@@ -82,5 +82,7 @@ def test_observations_with_units(tmp_path):
                 start_ms, start_mb = broker.read_cpu_ms_when_idle(), broker.read_resident_mb()
                 command_s = measure_command(tmp_path / name, *command)
                 broker_s = (broker.read_cpu_ms_when_idle() - start_ms) / 1000
-                table.add(f"{name}: {case}", command_s, broker_s, (broker.read_resident_mb() - start_mb) * 2**20 / count)
+                table.add(
+                    f"{name}: {case}", command_s, broker_s, (broker.read_resident_mb() - start_mb) * 2**20 / count
+                )
     table.print()

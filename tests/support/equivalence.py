@@ -237,7 +237,7 @@ class CheckedCore:
     def _compare(self, query: Query, checked: _CheckedQuery, received: dict, *, counts: bool) -> None:
         messages = {spuid: received.pop(spuid, None) for spuid in checked.sequences}
         try:
-            expected = checked.reference.reevaluate(None, self.store)
+            expected = checked.reference.evaluate_in_full(None, self.store)
         except BrokerError:
             self.tally.abandoned += 1
             self._drop_query(query, messages)

@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from triplewire.broker.rights import Access
+
+
+@dataclass(frozen=True)
+class NumberedAccess(Access):
+    """An access that the scripted authority recognizes by the ID of its token."""
+
+    token_id: str = ""
 
 
 class ScriptedAuthority:
@@ -26,4 +35,4 @@ class ScriptedAuthority:
 
 
 def access(expires, client="me", jti="1", **others):
-    return Access(client, expires_at=expires, issuer="here", token_id=jti, **others)
+    return NumberedAccess(client, expires_at=expires, issuer="here", token_id=jti, **others)

@@ -7,7 +7,7 @@ from itertools import count
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.stream import Stream
 
@@ -128,7 +128,7 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     """Create a stream on the given loop, without heartbeats by default."""
     config = StreamConfig(**settings)
     if history is None:
-        history = StreamHistory("events", config, loop.wall)
+        history = ReplayBuffer("events", config, loop.wall)
     stream = Stream(config, history, loop, source_id=source_id, idle_before_heartbeat_s=silence_s)
     stream.perf_counter_clock = loop.time
     return stream

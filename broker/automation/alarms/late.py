@@ -1,4 +1,4 @@
-"""The setting `late` of an alarm rule: its marks in the dataset, and the SPARQL with which late readings are judged.
+"""The setting `late` of an alarm rule: the SPARQL with which late readings are judged.
 
 Theory of operation. The dataset never gets a late reading, but a history does, and there it lies among the readings
 that came on time. So the write that has late readings only adds a *mark*: the key, and the period of those readings.
@@ -12,49 +12,34 @@ and a replay finds its stretches covered.
 from __future__ import annotations
 
 import uuid
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from typing import Any, NamedTuple
+from collections.abc import Collection, Mapping, Sequence
+from datetime import timedelta
 
-from pyoxigraph import Literal, NamedNode, Quad
+from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.config import Config, HistoryConfig
 from triplewire.broker.errors import InvalidSetting, RequestError
-from triplewire.broker.model import QuadMatcher, alarm_terms
-from triplewire.broker.model.alarm_terms import RuleTerms, get_graph_iri
+from triplewire.broker.model import alarm_terms
+from triplewire.broker.model.alarm_terms import RuleTerms
 from triplewire.broker.model.derived_graphs import SourceGraph
-from triplewire.broker.readings.lateness import Slot, read_time
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.values.namespaces import HISTORY, XSD
+from triplewire.broker.values.namespaces import HISTORY
 
+from .late_marks import LateMarks, Mark, Period, build_time_literal
 from .query import AlarmQuery
 from .shape import Pattern, QueryPatterns, SingleReading
-from .steps import format_in_graph
 from .stretches import Stretch
+from .transitions import format_in_graph
 
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _EARLIER_POINT_COUNT = 10  # these show the state before a period, and how often the sensor reports
-
-
-class Period(NamedTuple):
-    """Two times, both of which are included."""
-
-    start: datetime
-    end: datetime
-
-
-class Mark(NamedTuple):
-    """The note that late readings of a key have yet to be judged."""
-
-    node: NamedNode
-    period: Period
 
 
 class LateRule:
     """The part of the rule at `path` that judges readings which are up to `max_lateness` older than the stored one.
 
     Attributes:
+        marks: The rule's marks in the dataset.
         source: The name of the history, and the term for each of its key columns. An empty string stands for the key.
 
     Raises:
@@ -73,6 +58,7 @@ class LateRule:
         config: Config,
     ) -> None:
         self.max_lateness = max_lateness
+        self.marks = LateMarks(reading, terms, graph)
         self._query = query
         self._reading = reading
         self._terms = terms
@@ -84,79 +70,10 @@ class LateRule:
         reason = "it needs a history of the rule's readings with their times; set `history` on the input"
         raise InvalidSetting(f"{path}.late", reason)
 
-    # --- marks, which need the store's lock ---------------------------------------------------------------------
-
-    def find_keys(self, slot: Slot, match_quads: QuadMatcher) -> list[NamedNode] | None:
-        """Return the keys whose reading has its time in a slot, or None if the rule does not read that property."""
-        node, predicate, graph = slot
-        if str(predicate) != self._reading.time.predicate:
-            return None
-        properties = {(str(quad.predicate), str(quad.object)) for quad in match_quads(node, None, None, graph)}
-        if any(each.object.startswith("<") and each[1:] not in properties for each in self._reading.constants):
-            return []
-        keys = [node]
-        if (link := self._reading.link) is not None:
-            keys = [quad.subject for quad in match_quads(None, NamedNode(link.predicate[1:-1]), node, None)]
-        return [key for key in keys if isinstance(key, NamedNode)] or None
-
-    def build_mark(self, key: NamedNode, period: Period) -> list[Quad]:
-        """Return the quads of a new mark."""
-        terms = self._terms
-        node = NamedNode(f"{terms.alarm_prefix}mark-{uuid.uuid4()}")
-        return [
-            Quad(node, terms.late_for, key, self._graph),
-            Quad(node, terms.late_from, _build_time_literal(period.start), self._graph),
-            Quad(node, terms.late_until, _build_time_literal(period.end), self._graph),
-            Quad(terms.rule, alarm_terms.STORED_IN, get_graph_iri(self._graph), self._graph),
-        ]
-
-    def list_marks(self, match_quads: QuadMatcher) -> dict[NamedNode, list[Mark]]:
-        """Return the stored marks of each key."""
-        terms = self._terms
-        marks: dict[NamedNode, list[Mark]] = {}
-        for node, _, key, _ in list(match_quads(None, terms.late_for, None, self._graph)):
-            start = self._read_time(node, terms.late_from, match_quads)
-            end = self._read_time(node, terms.late_until, match_quads)
-            if start and end and isinstance(key, NamedNode) and self._is_own_node(node):
-                marks.setdefault(key, []).append(Mark(node, Period(start, end)))
-        return marks
-
-    def list_covered_periods(self, key: NamedNode, match_quads: QuadMatcher) -> Iterator[Period]:
-        """Yield the period of each alarm that the rule has stored for a key."""
-        for alarm in self._list_alarms(key, match_quads):
-            if (since := self._read_time(alarm, alarm_terms.SINCE, match_quads)) is None:
-                continue
-            if any(match_quads(alarm, self._terms.open_for, None, self._graph)):
-                yield Period(since, datetime.max.replace(tzinfo=since.tzinfo))
-            else:
-                yield Period(since, self._read_time(alarm, alarm_terms.ENDED_AT, match_quads) or since)
-
-    def list_uncleared_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[NamedNode]:
-        """Return the late alarms of a key that were stored, but not yet cleared."""
-        return [
-            alarm
-            for alarm in self._list_alarms(key, match_quads)
-            if any(match_quads(alarm, alarm_terms.LATE, None, self._graph))
-            and not any(match_quads(alarm, alarm_terms.CLEARED_AT, None, self._graph))
-        ]
-
-    def _list_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[Any]:
-        nodes = [quad.subject for quad in match_quads(None, alarm_terms.ABOUT, key, self._graph)]
-        return list(filter(self._is_own_node, nodes))
-
-    def _is_own_node(self, node: object) -> bool:
-        return isinstance(node, NamedNode) and node.value.startswith(self._terms.alarm_prefix)
-
-    def _read_time(self, node: Any, property_: NamedNode, match_quads: QuadMatcher) -> datetime | None:
-        times = [read_time(quad.object) for quad in match_quads(node, property_, None, self._graph)]
-        return times[0] if times else None
-
-    # --- SPARQL -------------------------------------------------------------------------------------------------
-
     def write_points_query(self, key: NamedNode, period: Period) -> str:
         """Return a query for the fields of `JudgedPoint`, in a period and just before it."""
         query = self._query
-        earlier_range = {"to": _build_time_literal(period.start), "last": _EARLIER_POINT_COUNT}
+        earlier_range = {"to": build_time_literal(period.start), "last": _EARLIER_POINT_COUNT}
         points = f"{self._format_clause(key, _describe_range(period))} UNION {self._format_clause(key, earlier_range)}"
         rows = query.format_past_rows(self._reading, f"VALUES {query.key} {{ {key} }} {points}")
         is_met, is_normal, value, unit = map(query.create_variable, ["isMet", "isNormal", "storedValue", "unit"])
@@ -185,8 +102,8 @@ class LateRule:
         objects_by_property = {
             alarm_terms.RULE: self._terms.rule,
             alarm_terms.ABOUT: key,
-            alarm_terms.SINCE: _build_time_literal(stretch.start.time),
-            alarm_terms.ENDED_AT: _build_time_literal(stretch.end.time),
+            alarm_terms.SINCE: build_time_literal(stretch.start.time),
+            alarm_terms.ENDED_AT: build_time_literal(stretch.end.time),
             alarm_terms.VALUE: stretch.start.value,
             alarm_terms.UNIT: stretch.start.unit,
             alarm_terms.LATE: Literal(value=True),
@@ -210,13 +127,7 @@ class LateRule:
 
 def _describe_range(period: Period) -> dict[str, Literal]:
     end = period.end + timedelta(microseconds=1)  # `to` is exclusive
-    return {"from": _build_time_literal(period.start), "to": _build_time_literal(end)}
-
-
-def _build_time_literal(time: datetime) -> Literal:
-    """Return a time in the spelling of the store."""
-    seconds, _, fraction = time.astimezone(UTC).replace(tzinfo=None).isoformat().partition(".")
-    return Literal(f"{seconds}.{fraction}".rstrip("0").rstrip(".") + "Z", datatype=_XSD_DATE_TIME)
+    return {"from": build_time_literal(period.start), "to": build_time_literal(end)}
 
 
 def _match_history(history: HistoryConfig, reading: SingleReading, key: str, config: Config) -> dict[str, str] | None:

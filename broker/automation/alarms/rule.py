@@ -31,7 +31,7 @@ from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .late import LateRule
 from .query import AlarmQuery
-from .steps import StepWriter, format_in_graph
+from .transitions import TransitionWriter, format_in_graph
 
 _MAX_DELAY_DAYS = 36_500
 
@@ -42,7 +42,7 @@ class AlarmRule:
     Attributes:
         path: The full name of the section.
         graph: The graph that holds the rule's alarms.
-        steps: The updates of the rule's triggers, by the name of their step.
+        transitions: The updates of the rule's triggers, by the name of their transition.
         row_check: An update whose solutions are the rows with an invalid key or time, or for which a condition
             cannot be evaluated.
         key_count_query: The query for the number of keys that the rule watches.
@@ -66,9 +66,11 @@ class AlarmRule:
         if self.delay_ns and self.query.is_condition_on_time_alone():
             reason = "the clock makes this condition true, so the delay cannot follow the readings; remove `time`"
             raise InvalidSetting(f"{self.path}.time", reason)
-        writer = StepWriter(self.query, terms, self.graph, self.delay_ns)
+        writer = TransitionWriter(self.query, terms, self.graph, self.delay_ns)
         with translate_setting_errors(f"{self.path}.query"):
-            self.steps = {step: _load_update(text, config) for step, text in writer.write_steps().items()}
+            self.transitions = {
+                transition: _load_update(text, config) for transition, text in writer.write_transitions().items()
+            }
             self.row_check = _load_update(writer.write_row_check(), config)
         self.key_count_query = replace(self.row_check.query, sparql=writer.write_key_count())
         self.source_graphs = self.row_check.analysis.list_graphs()
@@ -135,7 +137,7 @@ def load_alarm_rule(name: str, config: Config) -> AlarmRule:
 class _AlarmExpiryRule(ExpiryRule):
     """The expiry of one rule's cleared alarms."""
 
-    deletes_parts = False  # a key can be a blank node to which only its alarm refers
+    deletes_dependents = False  # a key can be a blank node to which only its alarm refers
 
     def __init__(self, path: str, max_age: str, terms: RuleTerms, graph: SourceGraph) -> None:
         graph_name = str(graph) if isinstance(graph, NamedNode) else "default"

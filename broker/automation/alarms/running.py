@@ -33,9 +33,9 @@ class RunningRule:
         self._clock = clock
         self._row_check = _RowCheck(rule)
         self.triggers: list[Trigger] = []
-        for step, update in rule.steps.items():
-            trigger_class = _Relink if step == "relink" else Trigger
-            self.triggers.append(trigger_class(rule.path, update, _MAX_DEPTH, step))
+        for transition, update in rule.transitions.items():
+            trigger_class = _Relink if transition == "relink" else Trigger
+            self.triggers.append(trigger_class(rule.path, update, _MAX_DEPTH, transition))
         self.triggers.append(self._row_check)
 
     def health(self, policy: RetentionPolicy | None) -> dict[str, Any]:
@@ -52,7 +52,7 @@ class RunningRule:
 
 
 class _Relink(Trigger):
-    """The step that restores `tw:openAlarm`. The first run logs how to protect that triple from updates."""
+    """The transition that restores `tw:openAlarm`. The first run logs how to protect that triple from updates."""
 
     def record_runs(self, rows: list[Row]) -> None:
         if not self._run_count:

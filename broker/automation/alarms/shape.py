@@ -6,7 +6,7 @@ vocabulary, each node with a deciding value may be a reading. All readings have 
 rule's `time`.
 
 A row is as new as the newest of its readings. So the query of a rule with several readings is rewritten to give that
-time, and an ID by which the steps tell the rows of one key apart.
+time, and an ID by which the transitions tell the rows of one key apart.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The alarms that a series of past readings would have raised, had each arrived on time.
 
-This is the state machine of `steps.py`, for one row and without a clock. A value holds until the next point. But a
-backlog can arrive in pieces, so the next *known* point may not be the next one that the sensor took. A stretch is
+This is the state machine of `transitions.py`, for one row and without a clock. A value holds until the next point. But
+a backlog can arrive in pieces, so the next *known* point may not be the next one that the sensor took. A stretch is
 therefore *complete* only if it has normal points at both ends, and no unusually long gap between them.
 """
 

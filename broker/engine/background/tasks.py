@@ -244,7 +244,7 @@ class FullEvaluationTask(BackgroundQueryTask):
             if group.spu.stored_results is None:
                 group.spu.current_results(snapshot)
             else:
-                self.result_changes_by_group[group] = group.spu.reevaluate(None, snapshot)
+                self.result_changes_by_group[group] = group.spu.evaluate_in_full(None, snapshot)
             if group.query_clock is not None and not group.query_clock.has_loaded_dataset_timestamps:
                 self._timestamp_literals_by_group[group] = group.query_clock.read_dataset_timestamps(
                     group.query, snapshot

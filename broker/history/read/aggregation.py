@@ -10,8 +10,8 @@ from triplewire.broker.history.points import DAY_US, MIN_TIME_US
 
 from .day_summaries import find_intervals_with_points, has_useful_totals, summarize_from_days
 from .intervals import Intervals
-from .meter_steps import Steps, read_judged_steps, read_plain_steps
-from .meter_summaries import METER_AGGREGATES, merge_summaries, summarize_steps
+from .meter_spans import Spans, read_judged_spans, read_plain_spans
+from .meter_summaries import METER_AGGREGATES, merge_summaries, summarize_spans
 from .reading import HistorySnapshot, Selection
 from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
 from .summaries import KnownTime, SeriesScan, Summary
@@ -41,11 +41,11 @@ class Aggregation:
         if METER_AGGREGATES.isdisjoint(selection.aggregates):
             return self._summarize_values(series_range)
         _, start_us, end_us = series_range
-        # Sharing a step that a wrong clock ends in the far future would give a row to each interval until then.
+        # Sharing a span that a wrong clock ends in the far future would give a row to each interval until then.
         shared_until_us = self.now_us if selection.fill else MIN_TIME_US
         return merge_summaries(
-            summarize_steps(self._read_steps(series_range), self._find_interval, start_us, end_us, shared_until_us),
-            self._summarize_beside_steps(series_range),
+            summarize_spans(self._read_spans(series_range), self._find_interval, start_us, end_us, shared_until_us),
+            self._summarize_beside_spans(series_range),
             assumes_no_use=not selection.fill or selection.max_hold_us is None,
         )
 
@@ -54,25 +54,25 @@ class Aggregation:
         """The lookup of an interval, with a cache, because all meters of a read ask for the same times."""
         return lru_cache(_CACHED_INTERVAL_COUNT)(self.intervals.find_interval)
 
-    def _read_steps(self, series_range: tuple[int, int, int]) -> Iterator[Steps]:
+    def _read_spans(self, series_range: tuple[int, int, int]) -> Iterator[Spans]:
         reader, selection = self.snapshot.numbers, self.selection
         if _JUDGED_AGGREGATES.isdisjoint(selection.aggregates):
-            batches = read_plain_steps(reader, series_range)
+            batches = read_plain_spans(reader, series_range)
         else:
-            batches = read_judged_steps(
+            batches = read_judged_spans(
                 reader,
                 series_range,
                 restarts=selection.restarts,
                 fill=selection.fill,
                 counts_ignored="ignored" in selection.aggregates,
             )
-        for steps in batches:
+        for spans in batches:
             self.snapshot.check_deadline()
-            steps.ignore_fall_across(self.now_us + _MAX_CLOCK_SKEW_US)
-            yield steps
+            spans.ignore_fall_across(self.now_us + _MAX_CLOCK_SKEW_US)
+            yield spans
 
-    def _summarize_beside_steps(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
-        """Summarize the values, but skip the part of the range for which a meter's steps give all rows and columns."""
+    def _summarize_beside_spans(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
+        """Summarize the values, but skip the part of the range for which a meter's spans give all rows and columns."""
         points = self.snapshot.points
         if not METER_AGGREGATES.issuperset(self.selection.aggregates) or not points.has_only_numbers(*series_range):
             return self._summarize_values(series_range)

@@ -46,7 +46,7 @@ _MAX_DROPOUT_READINGS = 1000
 _MAX_DROPOUT_READINGS_OF_TOTAL = 100_000  # with `restarts = false`
 # A meter that is read rarely has this many readings to return, however long they take.
 _MAX_SLOW_DROPOUT_READINGS = 200
-# A jump makes up at least this share of the fall in one step.
+# A jump makes up at least this share of the fall in one span.
 _MIN_JUMP_SHARE = 0.25
 # A jump must exceed `_JUMP_RISES` usual rises if the meter returns soon, and otherwise `_IMPOSSIBLE_RISES`.
 # Without any rise to compare with, the share suffices, unless the meter is known to restart.
@@ -79,7 +79,7 @@ class MeterRule:
     def has_only_rises(
         self, times: list[int], numbers: list[float], *, is_start_accepted: bool, counts_ignored: bool
     ) -> bool:
-        """Return True only if each step between consecutive readings is a plain difference. This loads no margins.
+        """Return True only if each span between consecutive readings is a plain difference. This loads no margins.
 
         `is_start_accepted` says that this method returned True for rising readings that end with the first of these.
         Without `counts_ignored`, True only promises the right use, although the readings may be ignored.
@@ -100,14 +100,14 @@ class MeterRule:
             return True
         if self._has_greater_within_reach(first):
             return False
-        # The use of a dropout beyond its reach belongs to its last step, so a meter that stands still has none.
+        # The use of a dropout beyond its reach belongs to its last span, so a meter that stands still has none.
         if numbers[0] == numbers[-1] and not counts_ignored:
             return True
         previous_change = reader.find_change_before(series_id, first)
         return previous_change is None or previous_change[1] < numbers[0]
 
     def judge(self, times: list[int], numbers: list[float]) -> tuple[Window, list[Verdict]]:
-        """Return a window around consecutive readings, and the verdicts on their steps that aren't plain differences.
+        """Return a window around consecutive readings, and the verdicts on their spans that aren't plain differences.
 
         A verdict replaces the earlier ones that it covers.
         """
@@ -246,15 +246,15 @@ class _Falls:
         return jump > usual_rise * (_JUMP_RISES if is_soon else _IMPOSSIBLE_RISES)
 
     def _is_second_hand_meter(self, fall: int) -> bool:
-        """Check whether the reading after a reset is more than a meter can have counted in that step."""
+        """Check whether the reading after a reset is more than a meter can have counted in that span."""
         number = self._numbers[fall]
         usual_rise = self._find_usual_rise(fall, fall) if number > 0 else None
         return usual_rise is not None and number > usual_rise * _IMPOSSIBLE_RISES
 
     def _find_usual_rise(self, fall: int, run: int) -> float | None:
-        """Return the usual rise near a fall, for the length of the step to a run."""
-        step_us = self._get_time(run) - self._window.times[self._lasts[run - 1]]
-        return self._get_nearby_rises(fall).find_usual_rise(self._get_time(fall), step_us)
+        """Return the usual rise near a fall, for the length of the span to a run."""
+        span_us = self._get_time(run) - self._window.times[self._lasts[run - 1]]
+        return self._get_nearby_rises(fall).find_usual_rise(self._get_time(fall), span_us)
 
     def _get_nearby_rises(self, fall: int) -> NearbyRises:
         """Return the rises near this fall and all later ones. They take wide margins, which most falls do not need."""

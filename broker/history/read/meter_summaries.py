@@ -1,7 +1,7 @@
-"""The aggregates of a meter in each interval, which are sums of its steps (`meter_steps`).
+"""The aggregates of a meter in each interval, which are sums of its spans (`meter_spans`).
 
-A step belongs to the interval that has its last microsecond. So a reading at midnight completes the day before. With
-`fill`, a step is instead prorated by time over the intervals that it spans.
+A span belongs to the interval that has its last microsecond. So a reading at midnight completes the day before. With
+`fill`, a span is instead prorated by time over the intervals that it covers.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from math import floor, log10
 
 from triplewire.broker.history.points import MAX_TIME_US
 
-from .meter_steps import Steps
+from .meter_spans import Spans
 from .summaries import Summary
 
 METER_AGGREGATES = frozenset({"increase", "difference", "resets", "ignored"})
@@ -20,21 +20,21 @@ _SIGNIFICANT_DIGITS = 14
 _NO_ROW = (MAX_TIME_US, Summary())
 
 
-def summarize_steps(
-    batches: Iterable[Steps],
+def summarize_spans(
+    batches: Iterable[Spans],
     find_interval: Callable[[int], tuple[int, int]],
     start_us: int,
     end_us: int,
     shared_until_us: int,
 ) -> Iterator[tuple[int, Summary]]:
-    """Yield the start and the `METER_AGGREGATES` of each interval that has a reading or a part of a step.
+    """Yield the start and the `METER_AGGREGATES` of each interval that has a reading or a part of a span.
 
-    Only the steps that end by `shared_until_us` are prorated. The aggregates are None in an interval that has nothing
+    Only the spans that end by `shared_until_us` are prorated. The aggregates are None in an interval that has nothing
     but the newest reading.
     """
     row_start_us, row = None, Summary()
-    for steps in batches:
-        times = steps.times
+    for spans in batches:
+        times = spans.times
         position_us = max(start_us, times[0])
         while position_us <= times[-1]:
             first = bisect_right(times, position_us)
@@ -48,25 +48,25 @@ def summarize_steps(
                     yield row_start_us, row
                 row_start_us, row = interval_start_us, Summary()
             if first < len(times):
-                _add_steps(row, steps, first, (position_us, min(interval_end_us, end_us)), shared_until_us)
+                _add_spans(row, spans, first, (position_us, min(interval_end_us, end_us)), shared_until_us)
             position_us = interval_end_us
     if row_start_us is not None:
         yield row_start_us, row
 
 
-def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], shared_until_us: int) -> None:
-    """Add the steps between two times to a row. `first` is the index of the first step that ends after the start."""
-    times, numbers, increases, differences, resets, ignored = steps
+def _add_spans(row: Summary, spans: Spans, first: int, bounds: tuple[int, int], shared_until_us: int) -> None:
+    """Add the spans between two times to a row. `first` is the index of the first span that ends after the start."""
+    times, numbers, increases, differences, resets, ignored = spans
     start_us, end_us = bounds
     end = bisect_right(times, end_us, first)
     row.resets = (row.resets or 0) + (bisect_left(resets, end) - bisect_left(resets, first) if resets else 0)
     row.ignored = (row.ignored or 0) + (bisect_left(ignored, end) - bisect_left(ignored, first) if ignored else 0)
-    cut_steps = []
+    cut_spans = []
     if times[first - 1] < start_us and times[first] <= shared_until_us:
-        cut_steps.append(first)
+        cut_spans.append(first)
         first += 1
     if times[end - 1] < end_us and first <= end < len(times) and times[end] <= shared_until_us:
-        cut_steps.append(end)
+        cut_spans.append(end)
     reading = max(abs(numbers[first - 1]), abs(numbers[end - 1]))
     is_plain = increases is differences and row.increase == row.difference
     row.increase = round_use(sum(increases[first:end], row.increase or 0.0), reading)
@@ -74,7 +74,7 @@ def _add_steps(row: Summary, steps: Steps, first: int, bounds: tuple[int, int], 
         row.difference = row.increase
     else:
         row.difference = round_use(sum(differences[first:end], row.difference or 0.0), reading)
-    for index in cut_steps:
+    for index in cut_spans:
         overlap_us = min(times[index], end_us) - max(times[index - 1], start_us)
         duration_us = times[index] - times[index - 1]
         row.increase += increases[index] * overlap_us / duration_us
@@ -97,7 +97,7 @@ def merge_summaries(
 ) -> Iterator[tuple[int, Summary]]:
     """Join a meter's aggregates with the other aggregates of the same intervals.
 
-    With `assumes_no_use`, the meter's aggregates are 0 in an interval that has a number but no step.
+    With `assumes_no_use`, the meter's aggregates are 0 in an interval that has a number but no span.
     """
     meter_us, meter = next(meter_rows, _NO_ROW)
     other_us, other = next(other_rows, _NO_ROW)

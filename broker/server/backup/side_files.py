@@ -136,7 +136,7 @@ class SideFile:
                 if not is_session_key_intact(self.path.read_bytes()):
                     raise ValueError("expected a key")
             case FileKind.STREAM:
-                from triplewire.gates.stream.history.file import check_history_file
+                from triplewire.gates.stream.replay.file import check_history_file
 
                 check_history_file(self.path)
             case FileKind.RECEIPTS:

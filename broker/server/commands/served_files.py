@@ -22,7 +22,7 @@ from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.broker.wire.dumps import DumpMarkers
 from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.commands.dump_files import may_be_dump
-from triplewire.clients.commands.history.terminal import print_warning
+from triplewire.clients.commands.historic.terminal import print_warning
 from triplewire.clients.commands.literal_warnings import find_literal_warnings
 from triplewire.clients.commands.load_files import READ_ERRORS, FilePreparer, UnknownFormat, suggest_skipping
 

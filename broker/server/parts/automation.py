@@ -165,7 +165,7 @@ class AutomationPart(Part[AutomationSections]):
         updates = [update for name, update in sections.trigger_updates.items() if f"triggers.{name}" not in unchanged]
         for rule in sections.alarm_rules.values():
             if rule.path not in unchanged:
-                updates += (*rule.steps.values(), rule.row_check)
+                updates += (*rule.transitions.values(), rule.row_check)
         return [update.query for update in updates]
 
     async def _describe_removals(self, removed_rules: list[tuple[str, SourceGraph]], config: Config) -> dict[str, str]:

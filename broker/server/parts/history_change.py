@@ -24,8 +24,8 @@ from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
 
 from .confirmed_ages import AgesInFile
+from .history_preparation import run_preparation
 from .history_service import HistoryService
-from .history_steps import run_preparation
 from .part import PartContext, Transition
 from .record_sources import create_record_source
 

@@ -15,7 +15,7 @@ from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.runtime.threads import WorkerThreads
 
 from .history_exchange import DefinitionExchange
-from .history_steps import run_preparation
+from .history_preparation import run_preparation
 from .part import PartContext
 from .record_sources import create_record_source
 

@@ -19,7 +19,8 @@ from typing import Any, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode
 
-from triplewire.broker.automation.alarms.late import LateRule, Mark, Period
+from triplewire.broker.automation.alarms.late import LateRule
+from triplewire.broker.automation.alarms.late_marks import Mark, Period
 from triplewire.broker.automation.alarms.rule import AlarmRule
 from triplewire.broker.automation.alarms.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.automation.automation import Automation
@@ -117,7 +118,7 @@ class LateAlarmJob:
         """Judge the keys that have marks, until canceled."""
         while True:
             now = time.monotonic()
-            marks_by_key = await self._read(self._late.list_marks)
+            marks_by_key = await self._read(self._late.marks.list_marks)
             scan_s = time.monotonic() - now
             earlier = self._seen_at
             self._seen_at = {mark: earlier.get(mark, now) for marks in marks_by_key.values() for mark in marks}
@@ -142,13 +143,13 @@ class LateAlarmJob:
 
     async def _judge(self, key: NamedNode, marks: Sequence[Mark]) -> None:
         late = self._late
-        for alarm in await self._read(partial(late.list_uncleared_alarms, key)):
+        for alarm in await self._read(partial(late.marks.list_uncleared_alarms, key)):
             await self._write(late.write_clear(key, alarm))
         period = Period(min(mark.period.start for mark in marks), max(mark.period.end for mark in marks))
         points = await self._read_points(key, period)
         if not any(period.start <= point.time <= period.end for point in points):
             await self._check_history(key, period)
-        covered_periods = await self._read(lambda match_quads: list(late.list_covered_periods(key, match_quads)))
+        covered_periods = await self._read(lambda match_quads: list(late.marks.list_covered_periods(key, match_quads)))
         waiting_marks: set[Mark] = set()
         self._due_at[key] = math.inf
         for stretch in find_stretches(points, timedelta(microseconds=self._rule.delay_ns // 1000)):

@@ -13,7 +13,7 @@ from triplewire.broker.readings.late_readings import list_late_readings
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
-from triplewire.gates.connectors.state.set_aside import Part, Refusal, digest_body
+from triplewire.gates.connectors.state.set_aside import ElementSubset, Refusal, digest_body
 
 from .future_readings import FutureReadingMonitor
 from .late_readings import LateReadingMonitor
@@ -241,7 +241,7 @@ class InputLedger:
             elements = [each for each in converted.unstored if (each.outcome is ElementOutcome.REFUSED) == is_refused]
             if elements:
                 names = {each.compute_id(): self._hide_in_name(each.context.element_key_or_index) for each in elements}
-                part = Part(names, delivery_key, digest_body(converted.message.body))
+                part = ElementSubset(names, delivery_key, digest_body(converted.message.body))
                 excerpt = self._settings.current.converter.shorten(converted, elements)
                 refusals.append(self._hide_in_refusal(describe_dropped(excerpt, elements)._replace(part=part)))
         return refusals

@@ -7,7 +7,7 @@ The updates are applied strictly in order, because the store takes a key's numbe
 applied. Waiting messages that need no special care are submitted as a series (`broker/engine/series.py`), which ends
 at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
 messages form one update under the key of the last one. The store cuts a batch that would hide a reading
-(`broker/readings/steps.py`), and its parts then form a series.
+(`broker/readings/portions.py`), and its parts then form a series.
 
 Each Kafka partition has its own keys, so its messages share no update with those of another. For a batch from several
 partitions, the input asks the store within which parts the order does not matter, and divides those by partition.
@@ -268,7 +268,7 @@ def _take_batch(deliveries: Iterable[Delivery], max_updates: int) -> list[Delive
             continue
         elements = _get_converted(delivery).elements
         element_count += len(elements)
-        # The uploads of the short form share their steps, each of which has one reading of a value.
+        # The uploads of the short form share their portions, each of which has one reading of a value.
         nodes = {element.declared.node for element in elements if element.declared is not None}
         update_count += len(nodes) or len(elements) or 1
         is_too_large = update_count > max_updates or element_count > max(max_updates, _MAX_ELEMENTS_OF_UPLOADS)

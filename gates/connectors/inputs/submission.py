@@ -111,7 +111,7 @@ class UpdateSubmitter:
             Exception: The error of the last attempt, if the update is given up.
         """
         key = _find_key(batch)
-        if not key and len(batch) == 1 and len(elements.times) > 1:  # a further attempt must not repeat any step
+        if not key and len(batch) == 1 and len(elements.times) > 1:  # a further attempt must not repeat any portion
             key = batch[0].idempotency_key = next(self._temporary_keys)
         attempt = partial(self._submit_once, batch, key, elements)
         internal_error_count = 0

@@ -45,7 +45,7 @@ _MAX_PAGE_MESSAGES = 200
 _MAX_PAGE_BYTES = 1024 * 1024
 
 
-class Part(NamedTuple):
+class ElementSubset(NamedTuple):
     """Some elements of a message.
 
     Attributes:
@@ -78,13 +78,13 @@ class Refusal(NamedTuple):
     retry_key: str = ""
     is_too_large: bool = False
     is_refused: bool = True
-    part: Part | None = None
+    part: ElementSubset | None = None
 
 
 class SetAsideMessage(NamedTuple):
     """A stored message. If it has a `retry_key`, an update under that idempotency key may have been applied.
 
-    With `element_names`, only those elements wait for a retry (see `Part`).
+    With `element_names`, only those elements wait for a retry (see `ElementSubset`).
     """
 
     number: int

@@ -19,18 +19,18 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, encode_event
 from triplewire.broker.wire.positions import get_position_after
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 from triplewire.gates.stream.requests import ReplayParameters
 
 
 class MatchedEventPool:
     """The events that the filtered histories of one stream retain. It evicts the oldest from all of them at once."""
 
-    def __init__(self, full_history: StreamHistory, config: StreamConfig) -> None:
+    def __init__(self, full_history: ReplayBuffer, config: StreamConfig) -> None:
         self.full_history = full_history
         self.config = config
         self.entries_by_event_id: dict[str, StreamEntry] = {}
-        self._holders_by_event_number: dict[int, set[FilteredHistory]] = {}
+        self._holders_by_event_number: dict[int, set[FilteredReplayBuffer]] = {}
         self._entry_heap: list[tuple[int, StreamEntry]] = []  # A new filter adds old events.
         self._size_bytes = 0
         self._last_replay = StreamEntryBatch(full_history.name, ())
@@ -41,7 +41,7 @@ class MatchedEventPool:
             self._last_replay = StreamEntryBatch(self.full_history.name, entries)
         return self._last_replay
 
-    def retain(self, entry: StreamEntry, holder: FilteredHistory | None = None) -> None:
+    def retain(self, entry: StreamEntry, holder: FilteredReplayBuffer | None = None) -> None:
         """Record that a filtered history contains an entry. Without `holder`, it serves only as a position."""
         holders = self._holders_by_event_number.get(entry.event_number)
         if holders is None:
@@ -52,7 +52,7 @@ class MatchedEventPool:
         if holder is not None:
             holders.add(holder)
 
-    def release(self, holder: FilteredHistory) -> None:
+    def release(self, holder: FilteredReplayBuffer) -> None:
         """Forget a filtered history that is no longer used."""
         for entry in holder:
             self._holders_by_event_number[entry.event_number].discard(holder)
@@ -74,7 +74,7 @@ class MatchedEventPool:
                 holder.drop_oldest_entry()
 
 
-class FilteredHistory(StreamHistory):
+class FilteredReplayBuffer(ReplayBuffer):
     """History of the events that passed a filter. They keep their sequence numbers from the unfiltered stream.
 
     Events that did not pass can still be used as `last-seen`, because a heartbeat's ID may refer to one.

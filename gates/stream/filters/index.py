@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 from .index_keys import Requirement, is_body_key, is_prefix_key, list_body_keys, list_header_keys
 from .parsed_event import ParsedEvent
@@ -88,7 +88,7 @@ class PastEventKeys:
     An event's keys are one string, which is searched for substrings.
     """
 
-    def __init__(self, history: StreamHistory, list_keys: Callable[[ParsedEvent], list[str]]) -> None:
+    def __init__(self, history: ReplayBuffer, list_keys: Callable[[ParsedEvent], list[str]]) -> None:
         self._history = history
         self._list_keys = list_keys
         self._keys_by_event_number: dict[int, str] = {}

@@ -38,7 +38,7 @@ from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.stream import create_heartbeat
 
 from .backfill import Backfill
-from .filtered_history import FilteredHistory, MatchedEventPool
+from .filtered_history import FilteredReplayBuffer, MatchedEventPool
 from .filters import UrlParameterFilter
 from .index import FilterIndex, PastEventKeys
 from .index_keys import Requirement, is_body_key, list_body_keys, list_header_keys
@@ -83,7 +83,7 @@ class FilteredFeed(FeedWrapper):
         super().__init__(router.feed)
         self.filter = event_filter
         self.requirement = requirement  # under which the view is indexed
-        self.history = self._filtered_history = FilteredHistory(
+        self.history = self._filtered_history = FilteredReplayBuffer(
             router.matched_events, router.feed.last_sent_event_number
         )
         self._router = router

@@ -14,7 +14,7 @@ from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.configured import ConfiguredFilter
 
 from .publishing import publish_with_retry
-from .reader import HistoryReader
+from .reader import ReplayReader
 
 _READ_BATCH_SIZE = 256
 
@@ -22,7 +22,7 @@ _READ_BATCH_SIZE = 256
 class MergedStreamsSource:
     """Source that copies the events that `readers` yield to `target_feed`, if they pass a filter."""
 
-    def __init__(self, target_feed: Feed, readers: Sequence[HistoryReader], event_filter: ConfiguredFilter) -> None:
+    def __init__(self, target_feed: Feed, readers: Sequence[ReplayReader], event_filter: ConfiguredFilter) -> None:
         self.readers = readers
         self._target_feed = target_feed
         self._event_filter = event_filter
@@ -43,7 +43,7 @@ class MergedStreamsSource:
             for reader in self.readers:
                 tasks.create_task(self._forward_events(reader))
 
-    async def _forward_events(self, reader: HistoryReader) -> None:
+    async def _forward_events(self, reader: ReplayReader) -> None:
         async for entries in reader.iter_entry_batches(_READ_BATCH_SIZE):
             events = [entry.event for entry in entries if self._event_filter.accepts_event(entry.event)]
             await publish_with_retry(self._target_feed, events, reader.feed.name)

@@ -15,7 +15,7 @@ from triplewire.gates.stream.feed import Feed
 from .checkpoint import ReaderCheckpoint
 
 
-class HistoryReader:
+class ReplayReader:
     """Iterator through which the broker itself reads a stream's history. It must be closed.
 
     It starts after the event that `checkpoint` records, and otherwise with the next new event.

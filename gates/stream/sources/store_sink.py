@@ -44,7 +44,7 @@ from triplewire.gates.stream.stream import BacklogFull
 from .checkpoint import ReaderCheckpoint
 from .copy_state import CopyState
 from .event_triples import parse_event_triples, run_parser, skolemize_by_label, skolemize_by_order
-from .reader import HistoryReader
+from .reader import ReplayReader
 from .sparql import FIRST_EVENT_TYPE, REMOVAL_EVENT_TYPE, is_graph_change
 
 log = logging.getLogger("triplewire.gates.stream")
@@ -98,7 +98,7 @@ class StoreSink(FeedWrapper):
         copy_state: CopyState | None = None,
     ) -> None:
         super().__init__(feed)
-        self.reader = HistoryReader(feed, checkpoint)
+        self.reader = ReplayReader(feed, checkpoint)
         self.stored_event_count = 0
         self.copy_state = copy_state
         self._target_graph_iri = target_graph_iri

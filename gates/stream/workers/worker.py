@@ -52,9 +52,9 @@ from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.feed import FeedListenersMixin, ListenerSet, PublishEventsResult
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.filters.unparsed_events import UNPARSED_EVENTS
-from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.port.connections import bind_socket
 from triplewire.gates.stream.port.server import StreamServer
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
 
@@ -76,7 +76,7 @@ class WorkerFeed(FeedListenersMixin):
         self.source_id = message.source_id
         self.source_graphs = message.source_graphs
         self.heartbeat_interval_s = message.heartbeat_interval_s
-        self.history = StreamHistory(message.stream_name, message.config)
+        self.history = ReplayBuffer(message.stream_name, message.config)
         self.history.restore_entries(message.history_entries, message.last_event_number)
         self.history.identity = message.history_identity
         self.history.starts_after = message.history_starts_after

@@ -1,4 +1,4 @@
-"""Steps, cuts of batches and the wait for the rules, with real inputs, a real scheduler and a manual clock."""
+"""Portions, cuts of batches and the wait for the rules, with real inputs, a real scheduler and a manual clock."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from triplewire.broker.config import Config, InputConfig, build_section
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, StoreError, ValidationFailed
 from triplewire.broker.model import BatchCuts, Claim, ClockTick, Query, Splitting, SubscribeRequest, Update
-from triplewire.broker.readings import steps
+from triplewire.broker.readings import portions
 from triplewire.broker.readings.declared import DeclaredReadings
 from triplewire.broker.store import planning
 from triplewire.broker.update import overlay, pieces
@@ -135,7 +135,7 @@ async def test_message_that_is_planned_in_pieces_has_the_same_effect(monkeypatch
     assert await apply_messages() == expected
 
 
-async def test_each_moment_is_one_step_and_late_readings_begin_none():
+async def test_each_moment_is_one_portion_and_late_readings_begin_none():
     async with running_site(alarms={"high": HIGH}) as site:
         await site.post([build_reading("a", 7, 0)])
         changes = await site.record_changes()
@@ -230,7 +230,7 @@ async def test_refused_post_changes_nothing(tmp_path, value, error):
         assert len(await site.list_alarms()) == 1
 
 
-async def test_invalid_state_between_steps_is_passed_over(tmp_path):
+async def test_invalid_state_between_portions_is_passed_over(tmp_path):
     shape = "sh:targetObjectsOf :value ; sh:property [ sh:path [ sh:inversePath :value ] ; sh:maxCount 1 ]"
     async with running_site(alarms={"high": HIGH}, validation=write_shape(tmp_path, shape)) as site:
         changes = await site.record_changes()
@@ -239,7 +239,7 @@ async def test_invalid_state_between_steps_is_passed_over(tmp_path):
 
 
 @pytest.mark.parametrize("time", ["time", "$time"])
-async def test_repetition_after_a_restart_applies_only_the_remaining_steps(tmp_path, time):
+async def test_repetition_after_a_restart_applies_only_the_remaining_portions(tmp_path, time):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": time}}
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
     upload = build_series(1, 9, 2, 10, 3, 11, 4)
@@ -310,7 +310,7 @@ async def test_silence_stays_unconfirmed_throughout_a_long_upload():
         assert await site.list_alarms() == []
 
 
-async def test_rule_on_recent_values_sees_each_step():
+async def test_rule_on_recent_values_sees_each_portion():
     rule = HIGH | {"when": '?value > 8 && ?time > NOW() - "PT1H"^^xsd:duration'}
     async with running_site(alarms={"high": rule}) as site:
         await site.post(build_series(4, 9, 4, 9, 4, start=NOW_MINUTE - 30))
@@ -399,7 +399,7 @@ async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatc
                 outcomes.append(await submit_batch(site, [[draw_reading(rng, now) for _ in range(n)] for n in sizes]))
             return outcomes, changes(), await site.list_alarms()
 
-    monkeypatch.setattr(steps, "MAX_LATE_READINGS_PER_STEP", 3)
+    monkeypatch.setattr(portions, "MAX_LATE_READINGS_PER_PORTION", 3)
     expected = await apply_batches()
     monkeypatch.setattr(DeclaredReadings, "can_handle", lambda _: False)
     assert await apply_batches() == expected

@@ -7,6 +7,7 @@ import logging
 import re
 import time
 
+import jwt
 import pytest
 from jwt import PyJWK
 from jwt.api_jws import PyJWS
@@ -105,7 +106,7 @@ async def test_identity_provider_token_gets_its_groups_permissions_limited_to_it
     own_access = await guarded.verify_token(world.tokens.issue("app", frozenset(Scope), 60).token)
     # The entry applies only to the provider's client.
     assert (own_access.client_id, own_access.scopes) == ("app", frozenset())
-    world.revoked.tokens.add(access.token_id)
+    world.revoked.tokens.add(jwt.decode(token, options={"verify_signature": False})["jti"])
     guarded.notify_permissions_changed()
     with pytest.raises(Unauthorized, match="revoked"):
         await guarded.verify_token(token)

@@ -44,7 +44,7 @@ async def test_access_has_only_the_scopes_that_both_the_token_and_the_client_per
         {Scope.QUERY},
         {"urn:one"},
     )
-    assert (access.expires_at, access.issuer, access.token_id) == (issued.expires_at, ISSUER, issued.jti)
+    assert (access.expires_at, access.issuer) == (issued.expires_at, ISSUER)
 
 
 @pytest.mark.parametrize("token", [None, ""])

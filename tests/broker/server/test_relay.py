@@ -18,7 +18,7 @@ from triplewire.broker.server import relay as relaying
 from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 from triplewire.gates.web.metrics import RELAY_METRIC_DEFINITIONS
 
 
@@ -141,7 +141,7 @@ async def test_relay_serves_its_health_report_prometheus_metrics_and_list_of_str
 
 
 async def test_relay_health_and_metrics_show_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
-    monkeypatch.setattr(StreamHistory, "last_persistence_error", "the disk is full")
+    monkeypatch.setattr(ReplayBuffer, "last_persistence_error", "the disk is full")
     relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
         streams_health = (await client.get(f"{get_pages_url(relay)}/health")).json()["streams"]

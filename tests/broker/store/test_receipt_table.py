@@ -14,7 +14,7 @@ from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.journal.receipts import convert_legacy_key_counters
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.model.key_owners import compute_user_tag, format_key_owner
-from triplewire.broker.readings.step_keys import STEP_SENDER, derive_step_name
+from triplewire.broker.readings.portion_keys import PORTION_SENDER, derive_portion_name
 from triplewire.broker.store.receipt_table import (
     MAX_BUSY_KEY_PREFIXES,
     MAX_NUMBERED_KEY_PREFIXES,
@@ -132,18 +132,18 @@ def test_fair_cache_evicts_only_from_a_largest_sender(operations):
         assert all(sizes[owner] == max(sizes.values()) for owner, _ in evicted)
 
 
-def test_steps_of_an_interrupted_message_outlast_any_number_of_finished_ones():
+def test_portions_of_an_interrupted_message_outlast_any_number_of_finished_ones():
     table = IdempotencyReceiptTable(IdempotencyConfig(), lambda: 0)
 
-    def apply_in_two_steps(key):
-        step = IdempotencyReceipt(STEP_SENDER, f"{derive_step_name('', key, '')}:1")
-        table.add(step)
+    def apply_in_two_portions(key):
+        portion = IdempotencyReceipt(PORTION_SENDER, f"{derive_portion_name('', key, '')}:1")
+        table.add(portion)
         table.add(IdempotencyReceipt("", key))
-        return step
+        return portion
 
-    interrupted = apply_in_two_steps("post")
-    table.remove(IdempotencyReceipt("", "post"))  # as Kafka rolls the last step back
+    interrupted = apply_in_two_portions("post")
+    table.remove(IdempotencyReceipt("", "post"))  # as Kafka rolls the last portion back
     for number in range(MAX_NUMBERED_KEY_PREFIXES + 1):
-        apply_in_two_steps(f"input:{number}")
-    assert table.find_last_step(derive_step_name("", "post", "")) == interrupted
+        apply_in_two_portions(f"input:{number}")
+    assert table.find_last_portion(derive_portion_name("", "post", "")) == interrupted
     assert [receipt for receipt in table.list_receipts() if receipt.sender_client_id] == [interrupted]

@@ -15,7 +15,7 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import split_into_shape_and_constants
-from triplewire.broker.update.template_parts import fill_template
+from triplewire.broker.update.template_fragments import fill_template
 from triplewire.broker.update.templates import ConstantPlaceholder, QuadTemplate, parse_trig
 
 BASE = "http://localhost/"

@@ -1,4 +1,4 @@
-"""The end of a day. `end_to_end/test_same_values.py` gives the other spellings of times to every entrance."""
+"""The end of a day. `end_to_end/same_values` gives the other spellings of times to every entrance."""
 
 from datetime import UTC, datetime
 

@@ -8,7 +8,7 @@ import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.auth import oauth
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, SleepAction
 from triplewire.clients.settings import ClientSettings
 
 URL = "https://broker:8443/oauth/token"
@@ -28,7 +28,7 @@ def finish(flow, response):
 
 def first_call(flow):
     call = next(flow)
-    assert isinstance(call, HttpRequestStep)
+    assert isinstance(call, HttpRequestAction)
     return call
 
 
@@ -134,7 +134,7 @@ def test_unreachable_token_endpoint_is_retried_with_doubling_delays():
     call, waits = first_call(flow), []
     for _ in range(3):
         wait = flow.throw(ConnectionLost("away"))
-        assert isinstance(wait, SleepStep)
+        assert isinstance(wait, SleepAction)
         waits.append(wait.seconds)
         assert next(flow) == call
 
@@ -147,7 +147,7 @@ def test_busy_token_endpoint_is_retried_after_retry_after():
     flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     call = first_call(flow)
 
-    assert flow.send(HttpReply(429, {"retry-after": "7"})) == SleepStep(7)
+    assert flow.send(HttpReply(429, {"retry-after": "7"})) == SleepAction(7)
     assert next(flow) == call
 
 

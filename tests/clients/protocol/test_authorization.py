@@ -4,7 +4,7 @@ import pytest
 
 from triplewire.clients.protocol.authorization import (
     BearerToken,
-    FetchTokenStep,
+    FetchTokenAction,
     FunctionTokenSource,
     as_token_source,
     obtain_token,
@@ -45,7 +45,7 @@ def test_obtain_token_requests_a_new_token_only_if_the_cached_one_was_refused():
 
     source = CachedTokenSource()
     flow = obtain_token(source, "known")
-    assert next(flow) == FetchTokenStep(source, "known")
+    assert next(flow) == FetchTokenAction(source, "known")
     with pytest.raises(StopIteration) as end:
         flow.send(BearerToken("new"))
     assert end.value.value == BearerToken("new")

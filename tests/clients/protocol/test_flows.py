@@ -7,14 +7,14 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings, Query, Update
-from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenAction
 from triplewire.clients.protocol.flows import (
     RESULTS_ACCEPT_HEADER,
     ConnectionDropped,
     HttpReply,
-    HttpRequestStep,
+    HttpRequestAction,
     Method,
-    SleepStep,
+    SleepAction,
     SparqlRequestFlows,
     build_query_request,
     build_update_request,
@@ -47,7 +47,7 @@ def test_direct_post_query_has_dataset_in_url():
     """SPARQL 1.1 Protocol, 2.1.3."""
     call = next(query())
 
-    assert call == HttpRequestStep(
+    assert call == HttpRequestAction(
         "POST",
         URL,
         GRAPHS,
@@ -166,7 +166,7 @@ def test_busy_broker_is_retried_after_retry_after_seconds():
     flow = query()
     call = next(flow)
 
-    assert flow.send(HttpReply(503, {"retry-after": "7"})) == SleepStep(7)
+    assert flow.send(HttpReply(503, {"retry-after": "7"})) == SleepAction(7)
     assert flow.send(None) == call
     assert finish(flow, EMPTY_RESULTS) == Bindings(("x",), ())
 
@@ -175,9 +175,9 @@ def test_retry_delay_doubles_without_usable_retry_after():
     flow = query()
     next(flow)
 
-    assert flow.send(HttpReply(429)) == SleepStep(0.5)
+    assert flow.send(HttpReply(429)) == SleepAction(0.5)
     flow.send(None)
-    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 1999 23:59:59 GMT"})) == SleepStep(1.0)
+    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 1999 23:59:59 GMT"})) == SleepAction(1.0)
 
 
 def test_retry_delay_and_number_of_retries_are_bounded():
@@ -185,7 +185,7 @@ def test_retry_delay_and_number_of_retries_are_bounded():
     next(flow)
 
     for _ in range(2):
-        assert flow.send(HttpReply(503, {"retry-after": "86400"})) == SleepStep(10)
+        assert flow.send(HttpReply(503, {"retry-after": "86400"})) == SleepAction(10)
         flow.send(None)
     with pytest.raises(BrokerRefused) as refusal:
         flow.send(HttpReply(503, {"retry-after": "86400"}, b"closed for today"))
@@ -288,7 +288,7 @@ def test_token_is_fetched_if_none_is_cached():
     tokens = FakeTokenSource()
     flow = SparqlRequestFlows(authorization=tokens).query(URL, QUERY)
 
-    assert next(flow) == FetchTokenStep(tokens, None)
+    assert next(flow) == FetchTokenAction(tokens, None)
     assert flow.send(BearerToken("one")).headers["authorization"] == "Bearer one"
 
 
@@ -300,7 +300,7 @@ def test_request_is_retried_once_with_new_token_after_401(operation):
     flow = flows.query(URL, QUERY) if operation == "query" else flows.update(URL, Update("CLEAR ALL"))
     assert next(flow).headers["authorization"] == "Bearer one"
 
-    assert flow.send(HttpReply(401)) == FetchTokenStep(tokens, "one")
+    assert flow.send(HttpReply(401)) == FetchTokenAction(tokens, "one")
     assert flow.send(BearerToken("two")).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused) as raised:
         flow.send(HttpReply(401, {}, b'{"error":"invalid_grant","status_code":401,"error_description":"no"}'))
@@ -342,7 +342,7 @@ def test_second_401_raises_even_if_a_503_came_after_the_token_was_replaced():
     flow.send(BearerToken("two"))
     tokens.text = "two"
 
-    assert flow.send(HttpReply(503)) == SleepStep(0.5)
+    assert flow.send(HttpReply(503)) == SleepAction(0.5)
     assert next(flow).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(401))
@@ -352,5 +352,5 @@ def test_reprs_do_not_contain_token():
     flow = SparqlRequestFlows(authorization=lambda: "t0ken").query(URL, QUERY)
 
     assert "t0ken" not in repr(next(flow)) + repr(BearerToken("t0ken")) + repr(
-        FetchTokenStep(FakeTokenSource(), "t0ken")
+        FetchTokenAction(FakeTokenSource(), "t0ken")
     )

@@ -8,15 +8,15 @@ from triplewire.clients.protocol.flows import (
     ConnectFailed,
     ConnectionDropped,
     HttpReply,
-    HttpRequestStep,
+    HttpRequestAction,
     ResponseTimedOut,
-    SleepStep,
+    SleepAction,
 )
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver, translate_httpx_error
 from triplewire.clients.settings import ClientSettings
 
 SETTINGS = ClientSettings()
-GET = HttpRequestStep("GET", "http://broker/query")
+GET = HttpRequestAction("GET", "http://broker/query")
 
 
 def single_step_flow(step):
@@ -55,9 +55,11 @@ def test_parameters_are_merged_with_query_string_of_url():
     driver = HttpDriver(SETTINGS, transport=transport)
 
     driver.run_flow(
-        single_step_flow(HttpRequestStep("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b"))))
+        single_step_flow(
+            HttpRequestAction("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))
+        )
     )
-    driver.run_flow(single_step_flow(HttpRequestStep("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
+    driver.run_flow(single_step_flow(HttpRequestAction("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
 
     assert [*seen[0].params.multi_items()] == [("apikey", "1"), ("query", "ASK {}"), ("query", "b")]
     assert str(seen[1]) == "http://broker/query?apikey=1"
@@ -76,7 +78,7 @@ def test_driver_sleeps_for_the_requested_number_of_seconds():
     waited = []
     driver = HttpDriver(SETTINGS, sleep=waited.append)
 
-    assert driver.run_flow(single_step_flow(SleepStep(2.5))) is None
+    assert driver.run_flow(single_step_flow(SleepAction(2.5))) is None
     assert waited == [2.5]
     driver.close()
 
@@ -89,7 +91,7 @@ async def test_async_driver_sleeps_for_the_requested_number_of_seconds():
 
     driver = AsyncHttpDriver(SETTINGS, sleep=sleep)
 
-    await driver.run_flow(single_step_flow(SleepStep(2.5)))
+    await driver.run_flow(single_step_flow(SleepAction(2.5)))
 
     assert waited == [2.5]
     await driver.close()
@@ -155,7 +157,9 @@ class BrokenBody(httpx.SyncByteStream, httpx.AsyncByteStream):
 def test_broken_streamed_body_raises_and_is_closed():
     body, got = BrokenBody(), []
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, stream=body)))
-    reply = driver.run_flow(single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True)))
+    reply = driver.run_flow(
+        single_step_flow(HttpRequestAction("GET", "http://broker/query", is_response_streamed=True))
+    )
 
     with pytest.raises(ConnectionLost):
         got.extend(driver.iter_response_body(reply))
@@ -169,7 +173,7 @@ async def test_async_broken_streamed_body_raises_and_is_closed():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, stream=body))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
     reply = await driver.run_flow(
-        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
+        single_step_flow(HttpRequestAction("GET", "http://broker/query", is_response_streamed=True))
     )
 
     with pytest.raises(ConnectionLost):
@@ -183,7 +187,9 @@ def test_error_response_is_read_completely_for_streamed_call():
     transport = httpx.MockTransport(lambda _: httpx.Response(400, text="no"))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    reply = driver.run_flow(single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True)))
+    reply = driver.run_flow(
+        single_step_flow(HttpRequestAction("GET", "http://broker/query", is_response_streamed=True))
+    )
 
     assert reply == HttpReply(400, reply.headers, b"no")
     driver.close()

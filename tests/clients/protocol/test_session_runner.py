@@ -18,7 +18,7 @@ from triplewire.broker.wire.subscribe import (
     encode_broker_message,
 )
 from triplewire.clients.callbacks import Callbacks
-from triplewire.clients.protocol.authorization import RENEWAL_REQUEST_ALIAS, BearerToken, FetchTokenStep
+from triplewire.clients.protocol.authorization import RENEWAL_REQUEST_ALIAS, BearerToken, FetchTokenAction
 from triplewire.clients.protocol.session import SubscriberSession
 from triplewire.clients.protocol.session_runner import SubscriberSessionRunner
 
@@ -341,7 +341,7 @@ class FakeTokenSource:
         return self.cached if self.cached is not None and self.cached.text != refused else None
 
     async def token_async(self, refused=None):
-        return await suspend(FetchTokenStep(self, refused))
+        return await suspend(FetchTokenAction(self, refused))
 
     def issue(self, text, renew_at=100.0):
         self.cached = BearerToken(text, renew_at, renew_at + 5)
@@ -365,7 +365,7 @@ def driver(tokens):
         on_added=lambda rows: driver.recorded.append(("added", rows)),
         on_error=lambda error: driver.recorded.append(("error", error)),
     )
-    assert driver.start() == FetchTokenStep(tokens, None)
+    assert driver.start() == FetchTokenAction(tokens, None)
     driver.send(tokens.issue("one"))
     driver.step = driver.send(initial_results())
     return driver
@@ -378,7 +378,7 @@ def test_token_is_fetched_before_first_subscribe(driver):
 
 def test_expiring_token_is_renewed_on_same_connection(driver, tokens):
     tokens.cached, driver.now = None, 100.0
-    assert driver.send(None) == FetchTokenStep(tokens, None)
+    assert driver.send(None) == FetchTokenAction(tokens, None)
 
     step = driver.send(tokens.issue("two", 200.0))
 
@@ -392,7 +392,7 @@ def test_expiring_token_is_renewed_on_same_connection(driver, tokens):
 def test_continuous_notifications_do_not_delay_token_renewal(driver, tokens):
     tokens.cached, driver.now = None, 101.0
 
-    assert driver.send(notification(1, [TWO])) == FetchTokenStep(tokens, None)
+    assert driver.send(notification(1, [TWO])) == FetchTokenAction(tokens, None)
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
 
@@ -406,7 +406,7 @@ def test_token_renewed_by_another_client_is_sent_without_fetching(driver, tokens
 
 def test_subscription_paused_for_expired_token_continues_after_token_renewal(driver, tokens):
     tokens.cached = None
-    assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
+    assert driver.send(token_expired()) == FetchTokenAction(tokens, None)
     driver.send(tokens.issue("two"))
     driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS)))
     driver.send(notification(1, [ONE, TWO]))
@@ -418,7 +418,7 @@ def test_subscription_paused_for_expired_token_continues_after_token_renewal(dri
 def test_repeated_token_expiry_sends_token_renewals_without_resubscribing(driver, tokens):
     for text in ("two", "three", "four"):
         tokens.cached = None
-        assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
+        assert driver.send(token_expired()) == FetchTokenAction(tokens, None)
         driver.send(tokens.issue(text))
         driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS)))
 
@@ -444,7 +444,7 @@ def test_subscription_dropped_for_expired_token_is_resubscribed_with_new_token(d
     driver.send(token_expired())
     assert isinstance(driver.throw(ConnectionLost("no token server")), Receive)
     driver.send(token_expired(code="subscription_failed"))
-    assert driver.send(None) == FetchTokenStep(tokens, None)
+    assert driver.send(None) == FetchTokenAction(tokens, None)
     driver.send(tokens.issue("two"))
 
     assert driver.sent[-1].authorization == "two"
@@ -478,7 +478,7 @@ def test_subscribe_with_refused_token_is_retried_once(tokens):
     driver.subscribe(on_error=driver.recorded.append)
     driver.start()
 
-    assert driver.send(token_expired(spuid=None)) == FetchTokenStep(tokens, "one")
+    assert driver.send(token_expired(spuid=None)) == FetchTokenAction(tokens, "one")
     driver.send(tokens.issue("two"))
     assert [message.authorization for message in driver.sent] == ["one", "two"]
     driver.send(token_expired(spuid=None))
@@ -505,9 +505,9 @@ def test_token_fetch_is_retried_while_notifications_continue(driver, tokens):
     driver.send(notification(1, [TWO]))
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
-    assert driver.send(None) == FetchTokenStep(tokens, None)
+    assert driver.send(None) == FetchTokenAction(tokens, None)
     driver.throw(BrokerRefused("overloaded", 503, "later"))
-    assert driver.send(None) == FetchTokenStep(tokens, None)
+    assert driver.send(None) == FetchTokenAction(tokens, None)
     driver.send(tokens.issue("two", 200.0))
 
     assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
@@ -530,7 +530,7 @@ def test_subscriptions_fail_after_three_refused_renewals(driver, tokens):
         assert isinstance(step, Receive)
         step = driver.send(encode_broker_message(Failure("invalid_grant", 401, "no", RENEWAL_REQUEST_ALIAS)))
         if number < 2:
-            assert step == FetchTokenStep(tokens, f"token {number}")
+            assert step == FetchTokenAction(tokens, f"token {number}")
 
     ((name, error),) = driver.recorded
     assert (name, error.status) == ("error", 401)
@@ -540,7 +540,7 @@ def test_resubscribe_after_reconnect_uses_fresh_token(driver, tokens):
     tokens.cached = None
     driver.throw(LOST)
     driver.send(None)
-    assert driver.send(None) == FetchTokenStep(tokens, None)
+    assert driver.send(None) == FetchTokenAction(tokens, None)
     driver.send(tokens.issue("two"))
 
     assert driver.sent[-1].authorization == "two"

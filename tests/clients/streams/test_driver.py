@@ -9,13 +9,13 @@ import pytest
 from support.fake_tracker import FakeTracker
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
-from triplewire.clients.protocol.flows import HttpRequestStep, SleepStep
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenAction
+from triplewire.clients.protocol.flows import HttpRequestAction, SleepAction
 from triplewire.clients.streams.driver import AsyncConsumerHttpDriver, ConsumerHttpDriver
-from triplewire.clients.streams.following import ReadResponseChunkStep
+from triplewire.clients.streams.following import ReadResponseChunkAction
 from triplewire.clients.streams.settings import StreamSettings
 
-CALL = HttpRequestStep(
+CALL = HttpRequestAction(
     "GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), {"x-a": "b"}, is_response_streamed=True
 )
 
@@ -55,7 +55,7 @@ def reading(read):
     reply = yield CALL
     yield (reply,)
     for _ in range(read):
-        yield ((yield ReadResponseChunkStep(reply)),)
+        yield ((yield ReadResponseChunkAction(reply)),)
 
 
 async def test_response_body_chunks_are_returned_undecompressed_and_empty_ones_are_skipped(runs):
@@ -137,7 +137,7 @@ async def test_driver_sleeps_and_fetches_a_token_when_the_consumer_requests_it(r
         async def token_async(self, refused):
             return BearerToken(refused)
 
-    assert await runs(steps(SleepStep(0.001), FetchTokenStep(Source(), "t")), None) == [
+    assert await runs(steps(SleepAction(0.001), FetchTokenAction(Source(), "t")), None) == [
         None,
         BearerToken("t"),
     ]
@@ -145,10 +145,10 @@ async def test_driver_sleeps_and_fetches_a_token_when_the_consumer_requests_it(r
 
 def test_stream_that_stays_silent_beyond_the_idle_timeout_raises_connection_lost(stream, quick):
     settings = dataclasses.replace(quick, silence_s=0.05)
-    call = HttpRequestStep("GET", f"{stream.url}/stream", is_response_streamed=True)
+    call = HttpRequestAction("GET", f"{stream.url}/stream", is_response_streamed=True)
 
     def flow():
-        yield ((yield ReadResponseChunkStep((yield call))),)
+        yield ((yield ReadResponseChunkAction((yield call))),)
 
     with pytest.raises(ConnectionLost, match="no response"):
         run(flow(), None, settings)
@@ -160,7 +160,7 @@ async def test_per_request_response_timeout_overrides_timeouts_in_settings(runs)
         server.speaks.clear()
         with pytest.raises(ConnectionLost, match=r"no response|no connection in time"):
             await runs(
-                steps(HttpRequestStep("GET", server.url, is_response_streamed=True, response_timeout_s=0.2)),
+                steps(HttpRequestAction("GET", server.url, is_response_streamed=True, response_timeout_s=0.2)),
                 None,
                 settings,
             )
@@ -204,9 +204,9 @@ def test_close_interrupts_waiting_for_response_headers():
             def flow(before=before):
                 for _ in range(before):
                     server.speaks.set()
-                    yield HttpRequestStep("GET", server.url, is_response_streamed=True)
+                    yield HttpRequestAction("GET", server.url, is_response_streamed=True)
                 server.speaks.clear()
-                yield HttpRequestStep("GET", server.url, is_response_streamed=True)
+                yield HttpRequestAction("GET", server.url, is_response_streamed=True)
                 yield ("more",)
 
             ended, asked = [], len(server.asked)
@@ -228,8 +228,8 @@ def test_close_from_another_thread_interrupts_a_blocked_read_or_sleep(stream, st
     driver = ConsumerHttpDriver(StreamSettings())
 
     def flow():
-        reply = yield HttpRequestStep("GET", f"{stream.url}/stream", is_response_streamed=True)
-        yield ReadResponseChunkStep(reply) if step == "read" else SleepStep(60)
+        reply = yield HttpRequestAction("GET", f"{stream.url}/stream", is_response_streamed=True)
+        yield ReadResponseChunkAction(reply) if step == "read" else SleepAction(60)
         yield ("more",)
 
     ended = []

@@ -15,12 +15,12 @@ from support.examples import examples
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item, encode_event
-from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
-from triplewire.clients.streams.following import ConsumerHooks, ConsumerSession, ReadResponseChunkStep
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, SleepAction
+from triplewire.clients.streams.following import ConsumerHooks, ConsumerSession, ReadResponseChunkAction
 from triplewire.clients.streams.seen_events import MAX_RELAY_ARRIVAL_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 from triplewire.gates.stream.stream import format_timestamp
 
 TRACKER = "http://tracker/consume/events/compressed"
@@ -43,7 +43,7 @@ class SimulatedRelay:
         # Every second event has a timestamp.
         self._stamps = [None if n % 2 else format_timestamp(at) for n, (at, _) in enumerate(items)]
         self.now = 0.0
-        self.history = StreamHistory("events", StreamConfig(history_items=most), lambda: self.now)
+        self.history = ReplayBuffer("events", StreamConfig(history_items=most), lambda: self.now)
         self._next = 0
         self._numbers = count(1)
 
@@ -77,7 +77,7 @@ class Simulation:
         A move with a third element happens only at that time, and the relay dies after replaying that many events.
         """
         self.now = begin
-        flow = self.follower.iter_steps()
+        flow = self.follower.iter_actions()
         step = next(flow)
         for name, until, *cut in moves:
             if cut:
@@ -92,10 +92,10 @@ class Simulation:
         flow.close()
 
     def _open(self, flow, step, name, cut=None):
-        while isinstance(step, SleepStep):
+        while isinstance(step, SleepAction):
             self.now += step.seconds
             step = next(flow)
-        assert isinstance(step, HttpRequestStep)
+        assert isinstance(step, HttpRequestAction)
         relay = self.relays[name]
         step = flow.send(HttpReply(307, {"location": relay.url}))
         delivered = dict(step.query_params)
@@ -112,7 +112,7 @@ class Simulation:
         return self._give(flow, step, [entry.event for entry in first[:cut]])
 
     def _give(self, flow, step, items):
-        assert isinstance(step, ReadResponseChunkStep)
+        assert isinstance(step, ReadResponseChunkAction)
         if not items:
             return step
         step = flow.send(b"".join(map(encode_event, items)))

@@ -17,30 +17,30 @@ from support.manual_consumer import (
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE, MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import Item, create_command_event, encode_event
-from triplewire.clients.protocol.flows import SleepStep
-from triplewire.clients.streams.following import ConsumerHooks, Gap, ReadResponseChunkStep
+from triplewire.clients.protocol.flows import SleepAction
+from triplewire.clients.streams.following import ConsumerHooks, Gap, ReadResponseChunkAction
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.settings import StreamSettings
 
 
 def test_consumer_sends_get_request_and_yields_the_events_of_a_body_chunk_as_one_batch(item):
-    flow = make_direct_flow().iter_steps()
+    flow = make_direct_flow().iter_actions()
 
     call = next(flow)
     assert (call.method, call.url, call.query_params, call.is_response_streamed) == ("GET", URL, (), True)
-    assert flow.send(OK) == ReadResponseChunkStep(OK)
+    assert flow.send(OK) == ReadResponseChunkAction(OK)
     assert flow.send(serialize_items(item(1), item(2))) == (item(1), item(2))
-    assert flow.send(None) == ReadResponseChunkStep(OK)
+    assert flow.send(None) == ReadResponseChunkAction(OK)
 
 
 @pytest.mark.parametrize("end", [b"", ConnectionLost("broken")])
 def test_reconnect_requests_events_after_second_to_last_id_and_drops_the_repeated_event(item, end):
     lost = []
-    flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
     step = flow.send(end) if end == b"" else flow.throw(end)
-    assert isinstance(step, SleepStep)
+    assert isinstance(step, SleepAction)
     assert lost == [None if end == b"" else end]
     assert next(flow).query_params == (("last-seen", "e2"),)
     flow.send(OK)
@@ -48,7 +48,7 @@ def test_reconnect_requests_events_after_second_to_last_id_and_drops_the_repeate
 
 
 def test_truncated_event_is_delivered_after_reconnect(item):
-    flow = make_direct_flow().iter_steps()
+    flow = make_direct_flow().iter_actions()
     (
         next(flow),
         flow.send(OK),
@@ -62,7 +62,7 @@ def test_truncated_event_is_delivered_after_reconnect(item):
 
 def test_gap_is_reported_if_reconnected_stream_does_not_repeat_the_last_seen_event(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
@@ -72,7 +72,7 @@ def test_gap_is_reported_if_reconnected_stream_does_not_repeat_the_last_seen_eve
 
 def test_no_gap_is_reported_if_reconnected_stream_repeats_already_seen_events(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(*map(item, range(1, 6)))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
@@ -82,7 +82,7 @@ def test_no_gap_is_reported_if_reconnected_stream_repeats_already_seen_events(it
 
 def test_no_gap_is_reported_when_resuming_from_a_single_user_given_event_id(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").iter_actions()
 
     assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK), flow.send(serialize_items(item(7)))
@@ -92,13 +92,13 @@ def test_no_gap_is_reported_when_resuming_from_a_single_user_given_event_id(item
 def test_heartbeat_event_is_neither_delivered_nor_used_as_last_seen_id(item):
     gaps = []
     alive = encode_event(create_command_event("Test-Connection", "k"))
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_command_events=True)).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_command_events=True)).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)) + alive), flow.send(None)
     flow.send(b"")
 
     assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK)
-    assert flow.send(alive + encode_event(create_command_event("Stream-Finished", "f"))) == ReadResponseChunkStep(OK)
+    assert flow.send(alive + encode_event(create_command_event("Stream-Finished", "f"))) == ReadResponseChunkAction(OK)
     assert flow.send(serialize_items(item(2), item(3))) == (item(3),)
     assert gaps == []
 
@@ -108,7 +108,7 @@ def test_control_event_announcing_a_started_source_is_delivered_only_if_requeste
     started = create_command_event("Event-Source-Started", "c", "s")
     flow = make_direct_flow(
         ConsumerHooks(filters=(lambda item: item.event_id == "e1",), deliver_command_events=wanted)
-    ).iter_steps()
+    ).iter_actions()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
@@ -117,7 +117,7 @@ def test_control_event_announcing_a_started_source_is_delivered_only_if_requeste
 def test_event_rejected_by_a_filter_still_advances_the_resume_position(item):
     gaps = []
     even = ConsumerHooks(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
-    flow = make_direct_flow(even).iter_steps()
+    flow = make_direct_flow(even).iter_actions()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1), item(2), item(3))) == (item(2),)
@@ -130,13 +130,13 @@ def test_event_rejected_by_a_filter_still_advances_the_resume_position(item):
 
 def test_event_not_marked_processed_before_closing_is_delivered_again(item):
     consumer = make_direct_flow()
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(OK)
     consumer.mark_event_delivered(flow.send(serialize_items(item(1), item(2), item(3)))[0])
     flow.close()
     assert consumer.last_seen is None
 
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(OK)
     one, _, _ = flow.send(serialize_items(item(1), item(2), item(3)))
     consumer.mark_event_delivered(one)
@@ -144,13 +144,13 @@ def test_event_not_marked_processed_before_closing_is_delivered_again(item):
     flow.close()
     assert consumer.last_seen == "e1"
 
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(OK)
     assert flow.send(serialize_items(item(1), item(2))) == (item(2),)
 
 
 def test_event_is_no_longer_deduplicated_once_its_id_is_evicted_from_memory(item):
-    flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).iter_steps()
+    flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
     assert flow.send(serialize_items(item(1), item(3))) == (item(1),)
@@ -158,14 +158,14 @@ def test_event_is_no_longer_deduplicated_once_its_id_is_evicted_from_memory(item
 
 def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
     state = LastSeenPositionFile(tmp_path / "seen")
-    flow = make_direct_flow(state=state).iter_steps()
+    flow = make_direct_flow(state=state).iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)))
     assert state.read() is None
     flow.send(None)
     assert state.read() == LastSeen("e2", "e1")
 
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), state=state, last_seen="other").iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), state=state, last_seen="other").iter_actions()
     assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK)
     assert flow.send(serialize_items(item(3))) == (item(3),)
@@ -175,7 +175,7 @@ def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
 def test_closing_consumer_saves_position_of_last_processed_not_last_delivered_event(item, tmp_path):
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer = make_direct_flow(state=state)
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(OK)
     batch = flow.send(serialize_items(item(1), item(2), item(3)))
     for each in batch[:2]:
@@ -188,19 +188,19 @@ def test_closing_consumer_saves_position_of_last_processed_not_last_delivered_ev
 
 def test_without_reconnect_end_of_stream_stops_iteration_and_lost_connection_raises():
     settings = StreamSettings(reconnect=False)
-    flow = make_direct_flow(settings=settings).iter_steps()
+    flow = make_direct_flow(settings=settings).iter_actions()
     next(flow), flow.send(OK)
     with pytest.raises(StopIteration):
         flow.send(b"")
 
-    flow = make_direct_flow(settings=settings).iter_steps()
+    flow = make_direct_flow(settings=settings).iter_actions()
     next(flow), flow.send(OK)
     with pytest.raises(ConnectionLost):
         flow.throw(ConnectionLost("broken"))
 
 
 def test_invalid_stream_data_raises_after_the_preceding_events_are_delivered(item):
-    flow = make_direct_flow().iter_steps()
+    flow = make_direct_flow().iter_actions()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1)) + b"\r\n") == (item(1),)
@@ -210,7 +210,7 @@ def test_invalid_stream_data_raises_after_the_preceding_events_are_delivered(ite
 
 def test_on_reconnect_is_not_called_for_first_connection():
     reported = []
-    flow = make_direct_flow(ConsumerHooks(on_reconnect=lambda: reported.append(1))).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_reconnect=lambda: reported.append(1))).iter_actions()
     next(flow), flow.send(OK)
     assert reported == []
     flow.send(b""), next(flow), flow.send(OK)
@@ -220,15 +220,15 @@ def test_on_reconnect_is_not_called_for_first_connection():
 def test_consumer_switches_to_another_relay_after_receiving_invalid_data(item):
     lost = []
     consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_disconnect=lost.append))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(5, flow, clock, item, node="r1")
-    assert isinstance(flow.send(b"\r\n"), SleepStep)
+    assert isinstance(flow.send(b"\r\n"), SleepAction)
     assert isinstance(lost[0], BrokerMisbehaved)
     assert dict(next(flow).query_params)["avoid"] == "r1"
     flow.send(tracker_assignment(TWO, "r2")), flow.send(KNOWN)
     assert flow.send(serialize_items(item(5), item(6))) == (item(6),)
     flow.send(None)
-    assert isinstance(flow.send(b"\r\n"), SleepStep)
+    assert isinstance(flow.send(b"\r\n"), SleepAction)
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(KNOWN)
     with pytest.raises(BrokerMisbehaved):
         flow.send(serialize_items(item(6)) + b"\r\n")
@@ -244,7 +244,7 @@ def test_server_notice_of_missing_events_calls_on_gap_after_the_preceding_events
     consumer = make_direct_flow(
         ConsumerHooks(filters=(lambda _: True,), on_gap=reported.append, deliver_command_events=commands)
     )
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1), marker, item(2))) == (item(1),)
@@ -260,7 +260,7 @@ def test_server_notice_of_missing_events_calls_on_gap_after_the_preceding_events
 
 def test_missing_events_notice_before_any_event_is_reported_with_empty_last_seen_id():
     reported = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).iter_steps()
+    flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).iter_actions()
     next(flow), flow.send(OK)
     flow.send(serialize_items(create_gap_marker(MISSING, "s")))
     assert [(gap.last_seen, gap.missing) for gap in reported] == [("", MISSING)]
@@ -268,6 +268,6 @@ def test_missing_events_notice_before_any_event_is_reported_with_empty_last_seen
 
 def test_malformed_notice_of_missing_events_is_delivered_as_an_ordinary_event():
     other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP_EVENT_TYPE)
-    flow = make_direct_flow().iter_steps()
+    flow = make_direct_flow().iter_actions()
     next(flow), flow.send(OK)
     assert flow.send(serialize_items(other)) == (other,)

@@ -21,19 +21,19 @@ from support.manual_consumer import (
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import ConnectionLost
-from triplewire.clients.protocol.flows import HttpReply, SleepStep
+from triplewire.clients.protocol.flows import HttpReply, SleepAction
 from triplewire.clients.streams.following import ConsumerHooks, Gap
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 
 def test_consumer_switching_relay_requests_replay_of_earlier_events_and_drops_duplicates(item):
     consumer, clock = make_tracked_flow(settings=StreamSettings(overlap_s=7.5))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(60, flow, clock, item, node="r1")
-    assert isinstance(flow.throw(ConnectionLost("broken")), SleepStep)
+    assert isinstance(flow.throw(ConnectionLost("broken")), SleepAction)
 
     asked = (("last-seen", "e58"), ("overlap", "7.5"), ("away", "2"))
     step = next(flow)
@@ -51,7 +51,7 @@ def test_consumer_switching_relay_requests_replay_of_earlier_events_and_drops_du
 def test_reconnect_to_same_relay_requests_replay_but_omits_the_time_spent_away(item):
     """A restarted relay may have a different order of events."""
     consumer, clock = make_tracked_flow()
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(60, flow, clock, item)
     flow.send(b"")
     assert next(flow).query_params[:3] == EARLIER
@@ -59,7 +59,7 @@ def test_reconnect_to_same_relay_requests_replay_but_omits_the_time_spent_away(i
 
 
 def test_reconnect_to_a_single_server_sends_only_the_last_seen_parameter(item):
-    flow = make_direct_flow().iter_steps()
+    flow = make_direct_flow().iter_actions()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b"")
     assert next(flow).query_params == (("last-seen", "e1"),)
@@ -68,7 +68,7 @@ def test_reconnect_to_a_single_server_sends_only_the_last_seen_parameter(item):
 def test_no_gap_is_reported_if_new_relay_knows_the_last_seen_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(KNOWN)
     assert flow.send(serialize_items(item(70), item(60), item(61))) == (item(70), item(61))
@@ -78,7 +78,7 @@ def test_no_gap_is_reported_if_new_relay_knows_the_last_seen_event(item):
 def test_gap_is_reported_if_new_relay_does_not_know_the_last_seen_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(OK)
     assert flow.send(serialize_items(item(70), item(71))) == (item(70), item(71))
@@ -92,14 +92,14 @@ def test_gap_is_reported_if_new_relay_does_not_know_the_last_seen_event(item):
 def test_restarted_consumer_requests_extra_replay_only_from_a_relay_other_than_the_saved_one(item, tmp_path):
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
-    consume_for(3, consumer.iter_steps(), clock, item)
+    consume_for(3, consumer.iter_actions(), clock, item)
     assert state.read() == LastSeen("e3", "e2", ONE, 1_000_001_003.0)
 
     clock.now += 500.5
-    flow = make_tracked_flow(state=state, clock=clock)[0].iter_steps()
+    flow = make_tracked_flow(state=state, clock=clock)[0].iter_actions()
     next(flow)
     assert flow.send(tracker_assignment(ONE)).query_params == (("last-seen", "e2"),)
-    flow = make_tracked_flow(state=state, clock=clock)[0].iter_steps()
+    flow = make_tracked_flow(state=state, clock=clock)[0].iter_actions()
     next(flow)
     assert flow.send(tracker_assignment(TWO)).query_params == (
         ("last-seen", "e2"),
@@ -112,7 +112,7 @@ def test_restarted_consumer_requests_extra_replay_only_from_a_relay_other_than_t
 def test_reconnect_omits_the_away_parameter_if_saved_position_has_no_valid_timestamp(item, tmp_path, at):
     state = LastSeenPositionFile(tmp_path / "seen")
     state.save(LastSeen("e2", "e1", ONE, at))
-    flow = make_tracked_flow(state=state)[0].iter_steps()
+    flow = make_tracked_flow(state=state)[0].iter_actions()
     next(flow)
     assert flow.send(tracker_assignment(TWO)).query_params == (("last-seen", "e1"), ("overlap", "10"))
     flow.send(KNOWN), flow.send(serialize_items(item(3))), flow.send(None)
@@ -125,7 +125,7 @@ def test_reported_time_away_is_not_reset_by_replayed_events_while_catching_up(it
     """Otherwise a third relay would skip events not yet replayed."""
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     consume_for(60, flow, clock, item)
     clock.now += 300.0
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(KNOWN)
@@ -140,8 +140,8 @@ def test_reported_time_away_is_not_reset_by_replayed_events_while_catching_up(it
 @pytest.mark.parametrize("is_stamped", [True, False])
 def test_consumer_lagging_behind_the_relay_history_gets_all_of_it_replayed_on_reconnect(item, is_stamped):
     consumer, clock = make_tracked_flow()
-    history = StreamHistory("events", StreamConfig(history_items=1000), clock)
-    flow = consumer.iter_steps()
+    history = ReplayBuffer("events", StreamConfig(history_items=1000), clock)
+    flow = consumer.iter_actions()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     sent = deque()
     for number in range(2500):
@@ -164,7 +164,7 @@ def test_consumer_lagging_behind_the_relay_history_gets_all_of_it_replayed_on_re
 @pytest.mark.parametrize("ahead_s", [0.0, 300.0])
 def test_up_to_date_consumer_requests_replay_of_only_recent_events_at_a_new_relay(item, ahead_s):
     consumer, clock = make_tracked_flow()
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 60.0
@@ -179,7 +179,7 @@ def test_up_to_date_consumer_requests_replay_of_only_recent_events_at_a_new_rela
 
 def test_publisher_clock_running_ahead_does_not_shorten_the_reported_time_away(item):
     consumer, clock = make_tracked_flow()
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 10.0
@@ -195,7 +195,7 @@ def test_publisher_clock_running_ahead_does_not_shorten_the_reported_time_away(i
 def test_too_short_replay_reports_a_gap_only_for_a_publisher_last_seen_before_it(item):
     gaps = []
     consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0
@@ -220,7 +220,7 @@ def test_too_short_replay_reports_a_gap_only_for_a_publisher_last_seen_before_it
 def test_no_gap_is_reported_if_replay_reaches_back_to_last_event_of_an_idle_publisher(item, covered, first):
     gaps = []
     consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.iter_steps()
+    flow = consumer.iter_actions()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0

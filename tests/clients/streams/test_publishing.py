@@ -9,11 +9,11 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.wire.event_json import decode_json_events
 from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, encode_event
-from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, SleepStep
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, SleepAction
 from triplewire.clients.streams import Item, StreamSettings
 from triplewire.clients.streams.continuous import MAX_UNACKNOWLEDGED_EVENTS
 from triplewire.clients.streams.publisher import PublishRequestFlows, split_into_batches
-from triplewire.gates.stream.history.evicted import MIN_REMEMBERED_EVENTS
+from triplewire.gates.stream.replay.evicted import MIN_REMEMBERED_EVENTS
 
 URL = "http://h/events/publish"
 
@@ -84,7 +84,7 @@ def test_request_is_repeated_after_lost_response(item):
 def test_publisher_waits_for_retry_after(item):
     sending = flow(item(1))
     next(sending)
-    assert sending.send(HttpReply(503, {"retry-after": "2"})) == SleepStep(2)
+    assert sending.send(HttpReply(503, {"retry-after": "2"})) == SleepAction(2)
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20), st.integers(1, 5), st.integers(1, 400))

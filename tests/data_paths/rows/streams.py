@@ -20,7 +20,7 @@ from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.broker.wire.subscribe import decode_broker_message
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.persistent import PersistentHistory
+from triplewire.gates.stream.replay.persistent import PersistentReplayBuffer
 from triplewire.gates.stream.sources.store_sink import MAX_EVENTS_BEFORE_FIRST_RDF
 
 NUMBERS_QUERY = "SELECT ?n { GRAPH <urn:g> { ?s <urn:n> ?n } }"
@@ -80,7 +80,7 @@ class Mirror(Row):
         """Put events into the peer's replay buffer that only another kind of server would have accepted."""
         self.link.cut()
         self.peer.stop()
-        history = PersistentHistory("events", StreamConfig(), self.site.folder / "peer/streams/events.items")
+        history = PersistentReplayBuffer("events", StreamConfig(), self.site.folder / "peer/streams/events.items")
         for number in self.take_numbers(count):
             event = create_event(number, syntax="application/json")
             history.add([StreamEntry(history.last_event_number + 1, event, time.time())])

@@ -18,9 +18,9 @@ from triplewire.broker.errors import Forbidden, Overloaded, StoreError
 from triplewire.broker.wire.gap_markers import MissingEvents, parse_gap_marker
 from triplewire.broker.wire.items import STREAM_FINISHED_COMMAND, Item, create_command_event
 from triplewire.gates.relay.replication import ReplicatedStreamFeed
-from triplewire.gates.stream.history import file
+from triplewire.gates.stream.replay import file
 from triplewire.gates.stream.sources import publishing as joined
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 from triplewire.gates.stream.stream import open_stream
 
 RETRY_DELAY_S = 0.002
@@ -271,7 +271,7 @@ async def test_consumer_count_changes_are_reported_to_the_relay_node_until_the_s
     feed.adjust_consumer_count(-2)
 
     async def read():
-        async for _ in HistoryReader(feed).iter_entry_batches(10):
+        async for _ in ReplayReader(feed).iter_entry_batches(10):
             pass
 
     async with run_background_task(read()):

@@ -10,7 +10,7 @@ from support.stepped import SteppedLoop, item, stream_of
 
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
 from triplewire.gates.stream.directory import StreamListRenderer
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 BASE = "http://localhost:8001"
 DCAT = "http://www.w3.org/ns/dcat#"
@@ -24,7 +24,7 @@ def loop():
 def feeds_of(loop, *names, **settings):
     config = stream_of(loop, **settings).config
     return {
-        name: stream_of(loop, history=StreamHistory(name, config, loop.wall), source_id=f"id-{name}", **settings)
+        name: stream_of(loop, history=ReplayBuffer(name, config, loop.wall), source_id=f"id-{name}", **settings)
         for name in names
     }
 

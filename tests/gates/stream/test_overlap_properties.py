@@ -9,7 +9,7 @@ from support.stepped import ids, item
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 STEPS = st.lists(st.tuples(st.integers(0, 30), st.booleans()), max_size=40)
 SET_BACK = st.lists(st.tuples(st.integers(-60, 60), st.booleans()), max_size=40)
@@ -19,7 +19,7 @@ class HistoryModel:
     """A history together with plain lists of all its entries and of the retained ones."""
 
     def __init__(self, steps, most):
-        self.history = StreamHistory("events", StreamConfig(history_items=most), lambda: 1e6)
+        self.history = ReplayBuffer("events", StreamConfig(history_items=most), lambda: 1e6)
         self.all = []
         now = 1000.0
         for number, (later, is_sign) in enumerate(steps, 1):

@@ -18,7 +18,7 @@ from triplewire.broker.wire.items import (
     create_command_event,
     encode_event,
 )
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 from triplewire.gates.stream.stream import open_stream
 from triplewire.gates.stream.window import MAX_BATCH_BYTES, MAX_BATCH_EVENTS
 
@@ -204,7 +204,7 @@ def test_publish_containing_a_stream_finished_command_is_rejected_entirely(loop)
 
 def test_event_is_not_delivered_if_history_write_fails(loop):
 
-    class Full(StreamHistory):
+    class Full(ReplayBuffer):
         def add(self, _):
             raise StoreError("there is no room")
 

@@ -40,7 +40,7 @@ def test_deltas_are_the_bag_differences_of_successive_results(first, later):
     dataset, spu = ScriptedDataset(first, *later), NaiveSpu(SELECT)
     bag = spu.current_results(dataset).bag()
     for answer in later:
-        delta = spu.reevaluate(None, dataset)
+        delta = spu.evaluate_in_full(None, dataset)
         assert delta == BindingsDelta.between(("o",), bag, Counter(answer))
         bag = delta.apply(bag)
     assert bag == Counter([first, *later][-1])
@@ -51,7 +51,7 @@ def test_initial_results_are_evaluated_once_for_all_subscribers():
     one, two = [(Literal(2),), (Literal(1),)], [(Literal(1),), (Literal(2),), (Literal(3),)]
     dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
     assert spu.current_results(dataset).rows == spu.current_results(dataset).rows == tuple(one)
-    spu.reevaluate(None, dataset)
+    spu.evaluate_in_full(None, dataset)
     assert spu.current_results(dataset).rows == tuple(two)
     assert len(dataset.asked) == 2
 
@@ -60,7 +60,7 @@ def test_reordered_results_are_stored_without_a_notification():
     one, two = [(Literal(1),), (Literal(2),)], [(Literal(2),), (Literal(1),)]
     dataset, spu = ScriptedDataset(one, two), NaiveSpu(SELECT)
     spu.current_results(dataset)
-    assert not spu.reevaluate(None, dataset)
+    assert not spu.evaluate_in_full(None, dataset)
     assert spu.current_results(dataset).rows == tuple(two)
 
 
@@ -73,8 +73,8 @@ def test_failed_evaluation_raises_and_keeps_the_previous_results():
         spu.current_results(dataset)
     spu.current_results(dataset)
     with pytest.raises(RequestError):
-        spu.reevaluate(None, dataset)
-    delta = spu.reevaluate(None, dataset)
+        spu.evaluate_in_full(None, dataset)
+    delta = spu.evaluate_in_full(None, dataset)
     assert (delta.added, delta.removed) == (Counter([(Literal(2),)]), Counter([(Literal(1),)]))
 
 
@@ -95,8 +95,8 @@ def test_every_query_form_reports_its_changed_rows(text, added, removed):
     store, spu = embedded(), NaiveSpu(Query(PROLOGUE + text))
     store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 1 }}"))
     spu.current_results(store)
-    assert not spu.reevaluate(None, store)
+    assert not spu.evaluate_in_full(None, store)
     store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 2 }}"))
-    delta = spu.reevaluate(None, store)
+    delta = spu.evaluate_in_full(None, store)
     assert (delta.added.total(), delta.removed.total()) == (added, removed)
-    assert not spu.reevaluate(None, store)
+    assert not spu.evaluate_in_full(None, store)

@@ -40,7 +40,7 @@ def open_reader(readings, merged_count, *, has_strings=False):
 
 def list_steps(reader, start_us, end_us, **options):
     rows = []
-    for steps in meter_steps.read_judged_steps(reader, (SERIES, start_us, end_us), **options):
+    for steps in meter_steps.read_judged_spans(reader, (SERIES, start_us, end_us), **options):
         resets, ignored = set(steps.resets), set(steps.ignored)
         for index, time_us in enumerate(steps.times[1:], 1):
             rows.append((time_us, steps.increases[index], index in resets, index in ignored))

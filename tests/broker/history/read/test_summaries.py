@@ -1,7 +1,7 @@
 """A seeded comparison of all aggregates, intervals and combinations with pandas.
 
 All times are multiples of a quarter of an hour. So pandas can expand each series to a row for each quarter, in which a
-mean by time is a plain mean. `test_meter_steps.py` covers the aggregates that judge falls, and are summed like
+mean by time is a plain mean. `test_meter_spans.py` covers the aggregates that judge falls, and are summed like
 `difference`.
 """
 

@@ -31,7 +31,7 @@ from triplewire.broker.server.backup.side_files import repair_files
 from triplewire.clients import cli
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
-from triplewire.gates.stream.history.file import HistoryFile
+from triplewire.gates.stream.replay.file import ReplayFile
 
 SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, snapshots_kept=1, fsync="never")
 COMMON_FILES = [
@@ -77,7 +77,7 @@ def data(tmp_path):
         connect_for_writing(directory / f"history/{name}.sqlite").close()
     InputConnectorStateFile(directory / "inputs/a.db").close()
     UndeliveredEventQueue(directory / "outputs/a.db", OutputConfig()).close()
-    HistoryFile.open(directory / "streams/a.items", "source")[0].close()
+    ReplayFile.open(directory / "streams/a.items", "source")[0].close()
     create_clients_and_keys(directory)
     write_receipt_checkpoint(directory, 10, [])
     (directory / "ages.json").write_text("{}")

@@ -23,7 +23,7 @@ TESTS_FOR_OLDEST_VERSION = (
     "sources/test_shared_files.py",
     "execution/test_execution_joins.py",
     "test_mapping_run.py",
-    "../commands/history/test_backfill.py::test_points_equal_those_of_the_quads_and_the_same_rows_are_rejected",
+    "../commands/historic/test_backfill.py::test_points_equal_those_of_the_quads_and_the_same_rows_are_rejected",
     "parts/test_parts.py",
     "archive/test_archiving.py::test_archive_equals_journal_and_can_be_continued_after_moving",
     "archive/test_archiving.py::test_archiver_raises_gap_error_if_journal_was_restored_from_an_older_backup",

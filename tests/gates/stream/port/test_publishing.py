@@ -14,7 +14,7 @@ from support.waiting import until
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.port.publishing import PublishBodyMemoryBudget
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 
 from ..serving import item, serving
 
@@ -180,7 +180,7 @@ async def test_stream_with_store_graph_refuses_unreadable_rdf_with_the_place_of_
 @pytest.mark.parametrize(("is_stopping", "status"), [(False, 200), (True, 503)])
 async def test_publisher_waits_for_a_backlog_until_it_ends_or_the_server_stops(path, is_stopping, status):
     async with serving({"history_items": 1}) as port:
-        reader = HistoryReader(port.stream)
+        reader = ReplayReader(port.stream)
         await port.publish(1, 2)
         waiting = await port.connect()
         await waiting.ask("POST", f"/events/{path}", f"Content-Type: {NATIVE}", body=encode_event(item(3)))

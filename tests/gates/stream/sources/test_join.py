@@ -15,7 +15,7 @@ from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.sources.join import MergedStreamsSource
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 
 LIMITS = LimitsConfig()
 
@@ -25,7 +25,7 @@ def configured_filter(**settings):
 
 
 def merge(target, inputs, event_filter):
-    return MergedStreamsSource(target, [HistoryReader(feed) for feed in inputs], event_filter)
+    return MergedStreamsSource(target, [ReplayReader(feed) for feed in inputs], event_filter)
 
 
 async def test_merged_stream_forwards_new_events_of_all_input_streams_in_order():

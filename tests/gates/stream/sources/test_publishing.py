@@ -12,7 +12,7 @@ from support.streams import history_ids, open_memory_stream
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Overloaded, StoreError
-from triplewire.gates.stream.history import file
+from triplewire.gates.stream.replay import file
 from triplewire.gates.stream.sources import publishing as joined_source
 from triplewire.gates.stream.sources.publishing import publish_with_retry
 from triplewire.gates.stream.stream import open_stream

@@ -10,7 +10,7 @@ from support.stepped import ids, item
 from support.streams import open_memory_stream
 from support.waiting import until
 
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 from triplewire.gates.stream.stream import BacklogFull
 
 
@@ -23,7 +23,7 @@ async def collected(following, got, most=100):
 async def test_reader_yields_all_events_in_order_until_stream_ends():
     stream = open_memory_stream()
     stream.accept_events([item("e1")], "us")
-    reader, received = HistoryReader(stream), []
+    reader, received = ReplayReader(stream), []
     stream.accept_events([item("e2")], "us")
     task = asyncio.create_task(collected(reader, received))
     await run_ready_tasks()
@@ -39,7 +39,7 @@ async def test_reader_yields_all_events_in_order_until_stream_ends():
 
 async def test_reader_limits_batch_size_and_counts_a_batch_as_unread_until_the_next_is_requested():
     stream = open_memory_stream()
-    reader = HistoryReader(stream)
+    reader = ReplayReader(stream)
     stream.accept_events([item(f"e{number}") for number in range(5)], "us")
     batches = reader.iter_entry_batches(2)
     assert ids(await anext(batches)) == ["e0", "e1"]
@@ -51,7 +51,7 @@ async def test_reader_limits_batch_size_and_counts_a_batch_as_unread_until_the_n
 
 async def test_stream_retains_unread_events_and_takes_no_more_until_its_slowest_reader_is_within_the_limits():
     stream = open_memory_stream(history_items=10)
-    fast_reader, slow_reader = HistoryReader(stream), HistoryReader(stream)
+    fast_reader, slow_reader = ReplayReader(stream), ReplayReader(stream)
     await stream.publish([item(f"e{number}") for number in range(25)], "us")
     received = []
     task = asyncio.create_task(collected(fast_reader, received))
@@ -69,7 +69,7 @@ async def test_stream_retains_unread_events_and_takes_no_more_until_its_slowest_
 
 async def test_reader_skips_heartbeats_and_does_not_count_them_as_unread():
     stream = open_memory_stream(silence_s=0.02)
-    reader, received = HistoryReader(stream), []
+    reader, received = ReplayReader(stream), []
     task = asyncio.create_task(collected(reader, received))
     await until(lambda: stream.history.last_event_number)
     stream.accept_events([item("e1")], "us")

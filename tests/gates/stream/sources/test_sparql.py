@@ -14,7 +14,7 @@ from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Failure, Notification, Query, Update
 from triplewire.broker.wire.subscribe import decode_broker_message
-from triplewire.gates.stream.sources.reader import HistoryReader
+from triplewire.gates.stream.sources.reader import ReplayReader
 from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -122,7 +122,7 @@ async def test_changes_are_not_coalesced_while_the_stream_is_full(broker):
     stream = open_memory_stream("answers", history_items=1)
     limits = LimitsConfig(send_queue_messages=2, send_queue_bytes=100, send_s=0.001)
     source = SparqlSubscriptionSource(stream, Query("SELECT ?v { ?s <urn:v> ?v }"), broker.scheduler, limits)
-    blocking_reader = HistoryReader(stream)
+    blocking_reader = ReplayReader(stream)
     async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
         event_types = []

@@ -30,14 +30,14 @@ _MAX_CACHED_REPLAYS = 4
 _MAX_REMEMBERED_HEARTBEATS = 512
 
 
-class HistoryIdentity(NamedTuple):
+class BufferIdentity(NamedTuple):
     """The epoch that a history's positions name, and the Unix time since which it has been collecting events."""
 
     epoch: str
     created_at: float
 
 
-class StreamHistory:
+class ReplayBuffer:
     """The most recent events of one stream, retained in memory for replay to consumers that reconnect.
 
     `config` limits their number, size and age. `clock` returns Unix time.
@@ -49,7 +49,7 @@ class StreamHistory:
         self._max_bytes = config.history_bytes
         self._max_age_s = config.history_s  # 0 means no limit
         self.clock = clock
-        self.identity = HistoryIdentity(uuid4().hex[:12], clock())
+        self.identity = BufferIdentity(uuid4().hex[:12], clock())
         self.clock_for_max_age = clock  # a server replaces it with one that holds deletions after a step
         # Entries before `_first_retained_index` are evicted, and are deleted from the list from time to time.
         self._entries: list[StreamEntry] = []

@@ -7,7 +7,7 @@ from support.alarms import DELAYED, TOO_WARM, TW, AlarmBroker
 from support.automation import READER_PROCESSES
 from support.clocked import time_literal
 
-from triplewire.broker.automation.alarms.steps import StepWriter
+from triplewire.broker.automation.alarms.transitions import TransitionWriter
 
 SILENT = {"query": "SELECT * { ?s :at ?at }", "key": "s", "when": '?at < NOW() - "PT5M"^^xsd:duration'}
 
@@ -50,9 +50,13 @@ def test_alarm_stores_its_rule_key_start_value_and_end():
         ({900: 31, 870: 20, 800: 31, 770: 20}, (0, 0), []),
     ],
 )
-def test_backlog_is_judged_by_its_times_in_any_order_of_the_steps(monkeypatch, order, values_by_age_s, counts, values):
-    write_steps = StepWriter.write_steps
-    monkeypatch.setattr(StepWriter, "write_steps", lambda writer: dict(order(write_steps(writer).items())))
+def test_backlog_is_judged_by_its_times_in_any_order_of_the_transitions(
+    monkeypatch, order, values_by_age_s, counts, values
+):
+    write_transitions = TransitionWriter.write_transitions
+    monkeypatch.setattr(
+        TransitionWriter, "write_transitions", lambda writer: dict(order(write_transitions(writer).items()))
+    )
     with start(DELAYED) as broker:
         for age_s, value in values_by_age_s.items():
             broker.report(value, age_s=age_s)
@@ -182,24 +186,24 @@ def test_row_that_meets_both_conditions_keeps_its_alarm():
 
 
 @pytest.mark.parametrize("when", [SILENT["when"], 'STR(?at) < STR(NOW() - "PT5M"^^xsd:duration)'])
-def test_silence_raises_one_alarm_although_a_tick_reaches_only_some_steps(monkeypatch, when):
+def test_silence_raises_one_alarm_although_a_tick_reaches_only_some_transitions(monkeypatch, when):
     with start(SILENT | {"when": when}) as broker:
         broker.report(20)
         schedule = broker.subscriptions.query_deadline_schedule
         pop_due = schedule.pop_due_query_group
 
-        def pop_only_the_raising_step(now_ns):
+        def pop_only_the_raising_transition(now_ns):
             groups = list(iter(lambda: pop_due(now_ns), None))
             return next((group for group in groups if group.subscriptions[0].subscriber.endswith("raise")), None)
 
-        monkeypatch.setattr(schedule, "pop_due_query_group", pop_only_the_raising_step)
+        monkeypatch.setattr(schedule, "pop_due_query_group", pop_only_the_raising_transition)
         broker.advance(301)
         assert (broker.counts, broker.problem) == ((1, 0), "")
         broker.report(20)
         assert broker.counts == (1, 1)
 
 
-def test_failed_step_is_reported_under_the_name_of_the_rule_and_retried(caplog):
+def test_failed_transition_is_reported_under_the_name_of_the_rule_and_retried(caplog):
     with start(DELAYED) as broker:
         broker.report(31)
         with broker.failing_writes():

@@ -43,7 +43,7 @@ _COPY_CHUNK_BYTES = 1024 * 1024
 _UNLIMITED_EVENT_LIMITS = EventSizeLimits(max_header_bytes=2**31, max_header_count=2**31, max_body_bytes=2**31)
 
 
-class HistoryContents(NamedTuple):
+class ReplayFileContents(NamedTuple):
     """Contents of a stream's history file: the stream's ID, its retained events, and the last assigned event number."""
 
     source_id: str
@@ -51,7 +51,7 @@ class HistoryContents(NamedTuple):
     last_event_number: int
 
 
-class HistoryFile:
+class ReplayFile:
     """An open append-only file of a stream's recent events. One thread may append while another syncs or rewrites."""
 
     def __init__(self, path: Path, fd: int, size_bytes: int) -> None:
@@ -66,7 +66,7 @@ class HistoryFile:
         guard_file(self)
 
     @classmethod
-    def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, HistoryContents]:
+    def open(cls, path: Path, source_id: str) -> tuple[ReplayFile, ReplayFileContents]:
         """Open a history file and return it with its contents. If it is missing, create it for the stream `source_id`.
 
         Raises:
@@ -80,7 +80,7 @@ class HistoryFile:
                 _truncate_damaged_file(path, size)
             if contents is None:
                 _create_file(path, source_id)
-                contents = HistoryContents(source_id, [], 0)
+                contents = ReplayFileContents(source_id, [], 0)
                 size = path.stat().st_size
             return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), contents
         except OSError as error:
@@ -137,7 +137,7 @@ class HistoryFile:
         except OSError as error:
             raise _to_store_error(self.path, error) from error
 
-    def rewrite(self, contents: HistoryContents, offset: int) -> None:
+    def rewrite(self, contents: ReplayFileContents, offset: int) -> None:
         """Replace the first `offset` bytes of the file by `contents`, preserving the records appended since.
 
         The caller must then call `sync`.
@@ -238,7 +238,7 @@ def _read_records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes
         yield number, accepted_at, payload, end
 
 
-def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
+def _read_history_contents(path: Path) -> tuple[ReplayFileContents | None, int]:
     """Read a history file, and return its contents and the end offset of its last valid record.
 
     The contents are None if the first record, which holds the stream's Source-Id, is missing or invalid.
@@ -258,7 +258,7 @@ def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
             entries.append(StreamEntry(number, event, accepted_at))
             last_number = max(last_number, number)
             end = record_end
-        return HistoryContents(source_id.decode("utf-8", "replace"), entries, last_number), end
+        return ReplayFileContents(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 
 def check_history_file(path: Path) -> None:

@@ -1,6 +1,6 @@
 """The triggers of an alarm rule.
 
-Theory of operation. The state of a key is in the dataset, and each *step* between two states is a trigger::
+Theory of operation. The state of a key is in the dataset, and each *transition* between two states is a trigger::
 
                  notice              raise            clear
     no alarm  ---------->  pending  -------->  open  -------->  no alarm; the record remains until it expires
@@ -9,9 +9,9 @@ Theory of operation. The state of a key is in the dataset, and each *step* betwe
 
 A rule without a delay has no pending alarms, and raises an alarm in place of noticing it.
 
-Each step removes its own solution, so a restart or a takeover repeats nothing. The conditions of the steps exclude each
-other, so the order of the triggers does not matter. That order is lost when their initial results come from background
-evaluations, or when a run fails.
+Each transition removes its own solution, so a restart or a takeover repeats nothing. The conditions of the transitions
+exclude each other, so the order of the triggers does not matter. That order is lost when their initial results come
+from background evaluations, or when a run fails.
 
 If the rule sets `time`, each reading is considered valid until the time of the next one. A backlog of readings then
 raises the same alarms as readings that arrive on time. So if the reading that ends the condition was taken after the
@@ -27,11 +27,11 @@ notices the row. If it started at the row's own time, every short peak in a back
 
 An open alarm whose key has no row gets `tw:missingSince`, and ends only if it is acknowledged after that. The order of
 the two is stored in flags, because clocks can be wrong. `tw:seenBeforeMissing` says that the first acknowledgment does
-not count, and a further one adds `tw:seenWhileMissing`. *clear* also maintains these triples, since another step that
-reads the rows would add to the cost of every reading.
+not count, and a further one adds `tw:seenWhileMissing`. *clear* also maintains these triples, since another transition
+that reads the rows would add to the cost of every reading.
 
 The state is in triples whose subject is the alarm, because updates often replace all triples of a key. The one
-exception is `tw:openAlarm`, which no step relies on, and which a further step, *relink*, restores.
+exception is `tw:openAlarm`, which no transition relies on, and which a further transition, *relink*, restores.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class _Reading(NamedTuple):
     row_id: str = ""
 
 
-class StepWriter:
+class TransitionWriter:
     """A writer of the SPARQL updates of one rule."""
 
     def __init__(self, query: AlarmQuery, terms: RuleTerms, graph: SourceGraph, delay_ns: int) -> None:
@@ -85,13 +85,13 @@ class StepWriter:
         self._reading = _Reading(query.value, unit if self._unit_pattern else "", query.row_id)
         self._first_reading = _Reading(*map(query.create_variable, ["firstValue", "firstUnit", "witness"]))
 
-    def write_steps(self) -> dict[str, str]:
-        """Return the update of each step, by the step's name."""
+    def write_transitions(self) -> dict[str, str]:
+        """Return the update of each transition, by the transition's name."""
         if self._delay_ns:
-            steps = {"notice": self._write_notice(), "raise": self._write_raise(), "settle": self._write_settle()}
+            transitions = {"notice": self._write_notice(), "raise": self._write_raise(), "settle": self._write_settle()}
         else:
-            steps = {"raise": self._write_raise_without_delay()}
-        return steps | {"clear": self._write_clear(), "relink": self._write_relink()}
+            transitions = {"raise": self._write_raise_without_delay()}
+        return transitions | {"clear": self._write_clear(), "relink": self._write_relink()}
 
     def write_row_check(self) -> str:
         """Return an update that changes nothing, and whose solutions are the rows that the rule cannot judge."""
@@ -133,7 +133,7 @@ class StepWriter:
                 BIND(IF(COALESCE({bound} > {self._since}, false), {bound}, {self._since}) AS {start})""",
         )
 
-    # --- steps --------------------------------------------------------------------------------------------------
+    # --- transitions --------------------------------------------------------------------------------------------------
 
     def _write_notice(self) -> str:
         return self._format_update(

@@ -11,7 +11,7 @@ from support.running import RunningBroker
 from support.subscriber import Subscriber, bag, fold, values
 
 from triplewire.clients import SparqlClient, cli
-from triplewire.clients.commands.history import dataset_load
+from triplewire.clients.commands.historic import dataset_load
 from triplewire.clients.historic.loading import corrections
 
 QUDT = "http://qudt.org/schema/qudt/"

@@ -1,6 +1,6 @@
-"""The steps of a meter, each of which leads from one reading to the next.
+"""The spans of a meter, each of which leads from one reading to the next.
 
-Most meters only rise, and then the use of a step is the difference of its readings. The rule (`meter_rule`) is needed
+Most meters only rise, and then the use of a span is the difference of its readings. The rule (`meter_rule`) is needed
 only for a batch of readings that has a fall, or is near one.
 """
 
@@ -19,10 +19,10 @@ from .number_reader import NumberReader
 READINGS_PER_BATCH = 20_000
 
 
-class Steps(NamedTuple):
-    """Consecutive steps of a meter. The step at an index ends at the time at that index, so the first one is empty.
+class Spans(NamedTuple):
+    """Consecutive spans of a meter. The span at an index ends at the time at that index, so the first one is empty.
 
-    `resets` and `ignored` have the ascending indexes of the steps that are a reset, or end with an ignored reading.
+    `resets` and `ignored` have the ascending indexes of the spans that are a reset, or end with an ignored reading.
     """
 
     times: list[int]
@@ -33,7 +33,7 @@ class Steps(NamedTuple):
     ignored: list[int]
 
     def ignore_fall_across(self, present_us: int) -> None:
-        """Zero the step across `present_us` if it is a fall. Its future reading is an old one from a wrong clock."""
+        """Zero the span across `present_us` if it is a fall. Its future reading is an old one from a wrong clock."""
         index = bisect_right(self.times, present_us)
         if 0 < index < len(self.times) and self.differences[index] < 0:
             self.increases[index] = self.differences[index] = 0.0
@@ -41,8 +41,8 @@ class Steps(NamedTuple):
                 self.resets.remove(index)
 
 
-def read_plain_steps(reader: NumberReader, series_range: tuple[int, int, int]) -> Iterator[Steps]:
-    """Yield batches of steps that cover at least a range, with each fall as a correction.
+def read_plain_spans(reader: NumberReader, series_range: tuple[int, int, int]) -> Iterator[Spans]:
+    """Yield batches of spans that cover at least a range, with each fall as a correction.
 
     Each batch starts at the last reading of the previous one.
     """
@@ -60,41 +60,41 @@ def read_plain_steps(reader: NumberReader, series_range: tuple[int, int, int]) -
         times = [time_us for time_us, _ in readings]
         numbers = [number for _, number in readings]
         differences = [0.0, *map(sub, numbers[1:], numbers)]
-        yield Steps(times, numbers, differences, differences, [], [])
+        yield Spans(times, numbers, differences, differences, [], [])
         readings = readings[-1:]
         position_us = end_us if is_last else times[-1]
 
 
-def read_judged_steps(
+def read_judged_spans(
     reader: NumberReader,
     series_range: tuple[int, int, int],
     *,
     restarts: bool | None,
     fill: bool,
     counts_ignored: bool = True,
-) -> Iterator[Steps]:
-    """Yield the batches of `read_plain_steps`, with the use that the rule finds.
+) -> Iterator[Spans]:
+    """Yield the batches of `read_plain_spans`, with the use that the rule finds.
 
-    With `fill`, the use across ignored readings is prorated over their steps, if they are within the reach of a
-    dropout. Otherwise it belongs to the last. Without `counts_ignored`, `Steps.ignored` may be incomplete.
+    With `fill`, the use across ignored readings is prorated over their spans, if they are within the reach of a
+    dropout. Otherwise it belongs to the last. Without `counts_ignored`, `Spans.ignored` may be incomplete.
     """
     rule = MeterRule(reader, series_range[0], restarts)
     is_start_accepted = False
-    for steps in read_plain_steps(reader, series_range):
-        times, numbers = steps.times, steps.numbers
+    for spans in read_plain_spans(reader, series_range):
+        times, numbers = spans.times, spans.numbers
         if rule.has_only_rises(times, numbers, is_start_accepted=is_start_accepted, counts_ignored=counts_ignored):
             is_start_accepted = is_start_accepted or numbers[0] < numbers[-1]
-            yield steps
+            yield spans
         else:
             is_start_accepted = False
-            yield _apply_rule(rule, steps, fill=fill)
+            yield _apply_rule(rule, spans, fill=fill)
 
 
-def _apply_rule(rule: MeterRule, steps: Steps, *, fill: bool) -> Steps:
-    times = steps.times
-    window, verdicts = rule.judge(times, steps.numbers)
+def _apply_rule(rule: MeterRule, spans: Spans, *, fill: bool) -> Spans:
+    times = spans.times
+    window, verdicts = rule.judge(times, spans.numbers)
     offset = window.find_reading(times[0])
-    increases, resets, ignored = steps.differences.copy(), [], set[int]()
+    increases, resets, ignored = spans.differences.copy(), [], set[int]()
     for earlier, later, use, is_reset in verdicts:
         # A verdict can start before the batch, and end after it.
         first, last = max(earlier + 1 - offset, 1), later - offset
@@ -110,4 +110,4 @@ def _apply_rule(rule: MeterRule, steps: Steps, *, fill: bool) -> Steps:
                 increases[last] = use
         if is_reset and last < end:
             resets.append(last)
-    return steps._replace(increases=increases, resets=resets, ignored=sorted(ignored))
+    return spans._replace(increases=increases, resets=resets, ignored=sorted(ignored))

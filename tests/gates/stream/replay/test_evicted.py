@@ -8,7 +8,7 @@ from support.stepped import item
 from support.streams import open_memory_stream
 
 from triplewire.broker.config import StreamConfig
-from triplewire.gates.stream.history.evicted import MIN_REMEMBERED_EVENTS, MIN_REMEMBERED_S, EvictedEvents
+from triplewire.gates.stream.replay.evicted import MIN_REMEMBERED_EVENTS, MIN_REMEMBERED_S, EvictedEvents
 from triplewire.gates.stream.stream import open_stream
 
 

@@ -1,4 +1,4 @@
-"""The slow steps of a history's preparation, each on the proper thread."""
+"""Runs the slow work of a history's preparation on the proper threads."""
 
 from __future__ import annotations
 

@@ -14,8 +14,8 @@ from support.stepped import ids, item
 
 from triplewire.broker.errors import StoreError
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history import file as history_file
-from triplewire.gates.stream.history.file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
+from triplewire.gates.stream.replay import file as history_file
+from triplewire.gates.stream.replay.file import RECORD_HEADER_BYTES, ReplayFile, ReplayFileContents
 
 
 def entry(number, body=b"body"):
@@ -24,7 +24,7 @@ def entry(number, body=b"body"):
 
 def write_entries(path, *numbers):
     """Append the numbered entries to a history file, close it, and return its bytes."""
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     for number in numbers:
         file.append([entry(number)])
     file.close()
@@ -32,7 +32,7 @@ def write_entries(path, *numbers):
 
 
 def read(path):
-    file, contents = HistoryFile.open(path, "other")
+    file, contents = ReplayFile.open(path, "other")
     file.close()
     return contents
 
@@ -40,14 +40,14 @@ def read(path):
 def test_entries_and_source_id_round_trip(tmp_path):
     path = tmp_path / "streams" / "events.items"
     write_entries(path, 1, 2, 7)
-    assert read(path) == HistoryContents("source-1", [entry(1), entry(2), entry(7)], 7)
+    assert read(path) == ReplayFileContents("source-1", [entry(1), entry(2), entry(7)], 7)
 
 
 def test_new_file_persists_its_source_id(tmp_path):
     path = tmp_path / "events.items"
-    file, contents = HistoryFile.open(path, "source-1")
+    file, contents = ReplayFile.open(path, "source-1")
     file.close()
-    assert contents == HistoryContents("source-1", [], 0)
+    assert contents == ReplayFileContents("source-1", [], 0)
     assert read(path) == contents
 
 
@@ -57,7 +57,7 @@ def test_partly_written_last_record_is_cut_off_on_open_whatever_its_length(tmp_p
     whole = write_entries(path, 3)
     for length in range(two, len(whole)):
         path.write_bytes(whole[:length])
-        file, contents = HistoryFile.open(path, "other")
+        file, contents = ReplayFile.open(path, "other")
         assert ids(contents.entries) == ["e1", "e2"]
         file.append([entry(4)])
         file.close()
@@ -90,7 +90,7 @@ def test_corrupt_file_is_backed_up_and_logged(tmp_path, caplog):
 def test_file_in_an_unknown_format_is_backed_up_and_replaced_by_an_empty_history(tmp_path):
     path = tmp_path / "events.items"
     path.write_bytes(b"something else that stands here " * 10)
-    assert read(path) == HistoryContents("other", [], 0)
+    assert read(path) == ReplayFileContents("other", [], 0)
     assert (tmp_path / "events.items.damaged").read_bytes().startswith(b"something else")
 
 
@@ -107,7 +107,7 @@ def test_arbitrary_corruption_leaves_a_prefix_of_the_entries(tmp_path_factory, n
 
 def test_append_that_fails_on_a_full_disk_leaves_none_of_its_entries_in_the_file(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     file.append([entry(1)])
     real = os.write
 
@@ -127,7 +127,7 @@ def test_append_that_fails_on_a_full_disk_leaves_none_of_its_entries_in_the_file
 
 def test_partial_record_is_removed_before_next_append(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     real = os.write
 
     def failing(fd, data):
@@ -150,39 +150,39 @@ def test_partial_record_is_removed_before_next_append(tmp_path, monkeypatch):
 
 def test_rewrite_keeps_retained_and_newly_appended_entries(tmp_path):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     for number in range(1, 101):
         file.append([entry(number)])
     offset, large = file.size_bytes, path.stat().st_size
     file.append([entry(101)])
-    file.rewrite(HistoryContents("source-1", [entry(99), entry(100)], 100), offset)
+    file.rewrite(ReplayFileContents("source-1", [entry(99), entry(100)], 100), offset)
     file.append([entry(102)])
     assert file.size_bytes == path.stat().st_size < large / 10
     file.sync()
     file.close()
-    assert read(path) == HistoryContents("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
+    assert read(path) == ReplayFileContents("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
 
 
 def test_last_event_number_is_kept_when_the_file_is_rewritten_without_events(tmp_path):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     file.append([entry(1000)])
-    file.rewrite(HistoryContents("source-1", [], 1000), file.size_bytes)
+    file.rewrite(ReplayFileContents("source-1", [], 1000), file.size_bytes)
     file.close()
-    assert read(path) == HistoryContents("source-1", [], 1000)
+    assert read(path) == ReplayFileContents("source-1", [], 1000)
 
 
 def test_rewritten_file_keeps_a_last_event_number_higher_than_its_last_stored_event(tmp_path):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     file.append([entry(4)])
-    file.rewrite(HistoryContents("source-1", [entry(4)], 6), file.size_bytes)
+    file.rewrite(ReplayFileContents("source-1", [entry(4)], 6), file.size_bytes)
     file.close()
     assert read(path).last_event_number == 6
 
 
 def test_append_is_a_single_write_call(tmp_path, monkeypatch):
-    file, _ = HistoryFile.open(tmp_path / "events.items", "source-1")
+    file, _ = ReplayFile.open(tmp_path / "events.items", "source-1")
     calls = []
     real = os.write
     monkeypatch.setattr(history_file.os, "write", lambda fd, data: calls.append(len(data)) or real(fd, data))
@@ -197,7 +197,7 @@ def test_append_is_a_single_write_call(tmp_path, monkeypatch):
 
 def test_failed_rewrite_leaves_the_history_file_unchanged_and_no_temporary_file(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
-    file, _ = HistoryFile.open(path, "source-1")
+    file, _ = ReplayFile.open(path, "source-1")
     file.append([entry(1), entry(2)])
 
     def full(fd):
@@ -206,7 +206,7 @@ def test_failed_rewrite_leaves_the_history_file_unchanged_and_no_temporary_file(
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", full)
         with pytest.raises(StoreError):
-            file.rewrite(HistoryContents("source-1", [entry(2)], 2), file.size_bytes)
+            file.rewrite(ReplayFileContents("source-1", [entry(2)], 2), file.size_bytes)
         with pytest.raises(StoreError):
             file.sync()
     file.append([entry(3)])
@@ -218,4 +218,4 @@ def test_failed_rewrite_leaves_the_history_file_unchanged_and_no_temporary_file(
 def test_unwritable_folder_raises_store_error(tmp_path):
     (tmp_path / "streams").write_text("a file")
     with pytest.raises(StoreError, match=r"events\.items"):
-        HistoryFile.open(tmp_path / "streams" / "events.items", "source-1")
+        ReplayFile.open(tmp_path / "streams" / "events.items", "source-1")

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from triplewire.clients.commands.history.archive_rows import OUTPUT_FORMATS, write_rows
+from triplewire.clients.commands.historic.archive_rows import OUTPUT_FORMATS, write_rows
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 COLUMNS = ("time", "property", "value", "sequence")

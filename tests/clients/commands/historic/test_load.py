@@ -9,7 +9,7 @@ import pytest
 from support.hand_made_parts import observations, write_parts
 
 from triplewire.clients import cli
-from triplewire.clients.commands.history import load as cli_history_load
+from triplewire.clients.commands.historic import load as cli_history_load
 from triplewire.clients.historic.parts.report import MappingReport
 
 LINES = observations(20)

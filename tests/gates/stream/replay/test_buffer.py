@@ -9,7 +9,7 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event, encode_event
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.history import StreamHistory
+from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
 
 class Clock:
@@ -25,7 +25,7 @@ class Clock:
 def history_of(count, clock=None, *, each_s=0.0, **settings):
     """Return a history with the events e1, e2, ..., accepted `each_s` seconds apart."""
     clock = clock or Clock()
-    history = StreamHistory("events", StreamConfig(**settings), clock)
+    history = ReplayBuffer("events", StreamConfig(**settings), clock)
     for number in range(1, count + 1):
         history.add([StreamEntry(number, item(f"e{number}"), clock.now)])
         clock.now += each_s
@@ -208,11 +208,11 @@ def test_event_id_used_twice_resolves_to_the_newer_event():
 
 
 def test_restored_history_keeps_its_last_event_number_and_obeys_its_size_limit():
-    copy = StreamHistory("events", StreamConfig(history_items=3))
+    copy = ReplayBuffer("events", StreamConfig(history_items=3))
     copy.restore_entries([*history_of(5)], 7)
     assert ids(copy.select_events_to_replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
     assert copy.last_event_number == 7
-    empty = StreamHistory("events", StreamConfig())
+    empty = ReplayBuffer("events", StreamConfig())
     empty.restore_entries([], 9)
     assert (empty.first_event_number, empty.last_event_number) == (10, 9)
 
@@ -229,7 +229,7 @@ def test_events_not_yet_marked_evictable_are_kept_beyond_count_size_and_age_limi
     size = len(encode_event(item("e1")))
     for bound in ({"history_items": 2}, {"history_bytes": 2 * size}, {"history_s": 1.0}):
         for restored in (False, True):
-            history, free = StreamHistory("events", StreamConfig(**bound), clock), [1]
+            history, free = ReplayBuffer("events", StreamConfig(**bound), clock), [1]
             history.add_eviction_guard(lambda free=free: free[0])
             entries = [StreamEntry(number, item(f"e{number}"), clock.now - 10) for number in range(1, 6)]
             history.restore_entries(entries, 5) if restored else history.add(entries)

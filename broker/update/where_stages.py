@@ -1,9 +1,9 @@
-"""The WHERE clause of a prepared update, compiled to steps that extend solutions by index lookups.
+"""The WHERE clause of a prepared update, compiled to stages that extend solutions by index lookups.
 
 Every term and variable of an operation has a *slot*, which is an index into a list, and a solution is such a list. The
 first slots are the operation's parameters. An unbound variable holds None, which is also Oxigraph's wildcard.
 
-The steps run in the order of the clause, and each sees the bindings of the earlier ones. SPARQL instead evaluates an
+The stages run in the order of the clause, and each sees the bindings of the earlier ones. SPARQL instead evaluates an
 inner group on its own, and joins it afterwards. The two agree if an OPTIONAL in that group uses no outer variable
 that the group has not bound before it (a *well-designed* pattern), so other clauses are not compiled.
 """
@@ -26,7 +26,7 @@ from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay, TooM
 from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 
 QuadSlots: TypeAlias = tuple[int, int, int, int]  # of a subject, predicate, object and graph
-Step: TypeAlias = Callable[[list[Slots], StoreOverlay], list[Slots]]
+Stage: TypeAlias = Callable[[list[Slots], StoreOverlay], list[Slots]]
 
 NOW = TemplateVariable("NOW()")  # no variable of a client has this name
 MAX_SOLUTIONS = 100_000  # of one operation, which keeps them all in memory
@@ -89,10 +89,10 @@ class WhereClauseCompiler:
         self.values_slots: list[int] = []
         self.lookups_by_object_slot: dict[int, tuple[QuadSlots, int]] = {}
 
-    def compile(self, where: tree.GroupGraphPattern, default_graph: TemplateTerm) -> list[Step]:
+    def compile(self, where: tree.GroupGraphPattern, default_graph: TemplateTerm) -> list[Stage]:
         """Compile a clause of a leading VALUES block, triple patterns, OPTIONAL, GRAPH, BIND and FILTER."""
-        steps: list[Step] = []
-        filters: list[Step] = []
+        stages: list[Stage] = []
+        filters: list[Stage] = []
         variables: set[str] = set()
         for element in where.elements:
             match element:
@@ -101,39 +101,39 @@ class WhereClauseCompiler:
                 case tree.Bind(expression, name) if name not in variables:
                     value = compile_value(expression, self._find_operand_slot)
                     slot = self._slots.find_slot(TemplateVariable(name))
-                    steps.append(_create_bind_step(slot, value, _count_operations(expression)))
+                    stages.append(_create_bind_stage(slot, value, _count_operations(expression)))
                 case tree.Filter(expression):
                     condition = compile_condition(expression, self._find_operand_slot)
-                    filters.append(_create_filter_step(condition, _count_operations(expression)))
+                    filters.append(_create_filter_stage(condition, _count_operations(expression)))
                 case _:
-                    steps += self._compile_pattern(element, default_graph, variables)
+                    stages += self._compile_pattern(element, default_graph, variables)
             variables |= tree.variables_in_scope(element)
-        return steps + filters
+        return stages + filters
 
     def _find_operand_slot(self, operand: tree.Expression) -> int:
         if isinstance(operand, tree.Term):
             return self._slots.find_slot(parse_template_term(operand.constant, self._base_iri))
         return self._slots.find_slot(TemplateVariable(operand.name) if isinstance(operand, tree.Variable) else NOW)
 
-    def _compile_pattern(self, element: tree.GroupElement, graph: TemplateTerm, earlier: set[str]) -> list[Step]:
-        """Compile an element of a group. `earlier` has the variables that the steps before it can bind."""
+    def _compile_pattern(self, element: tree.GroupElement, graph: TemplateTerm, earlier: set[str]) -> list[Stage]:
+        """Compile an element of a group. `earlier` has the variables that the stages before it can bind."""
         match element:
             case tree.TriplesBlock():
                 return self._compile_triples(element, graph, earlier)
             case tree.OptionalPattern(group) if any(
                 isinstance(inner, tree.TriplesBlock | tree.NamedGraphPattern) for inner in group.elements[:1]
-            ):  # so its first step takes from the budget
-                return [_create_optional_step(self._compile_inner_group(group, graph, earlier))]
+            ):  # so its first stage takes from the budget
+                return [_create_optional_stage(self._compile_inner_group(group, graph, earlier))]
             case tree.NamedGraphPattern(name, group) if not isinstance(name, str) or name in earlier:
                 graph = TemplateVariable(name) if isinstance(name, str) else parse_template_term(name, self._base_iri)
-                steps = self._compile_inner_group(group, graph, earlier)
+                stages = self._compile_inner_group(group, graph, earlier)
                 if any(isinstance(inner, tree.TriplesBlock) for inner in group.elements):
-                    return steps
-                return [_create_graph_check_step(self._slots.find_slot(graph)), *steps]
+                    return stages
+                return [_create_graph_check_stage(self._slots.find_slot(graph)), *stages]
         raise NeedsGeneralPlannerError
 
-    def _compile_inner_group(self, group: tree.GroupGraphPattern, graph: TemplateTerm, outer: set[str]) -> list[Step]:
-        steps: list[Step] = []
+    def _compile_inner_group(self, group: tree.GroupGraphPattern, graph: TemplateTerm, outer: set[str]) -> list[Stage]:
+        stages: list[Stage] = []
         earlier = set(outer)
         only_outer = set(outer)
         for element in group.elements:
@@ -142,16 +142,16 @@ class WhereClauseCompiler:
                 only_outer -= variables
             elif isinstance(element, tree.OptionalPattern) and not only_outer.isdisjoint(variables):
                 raise NeedsGeneralPlannerError
-            steps += self._compile_pattern(element, graph, earlier)
+            stages += self._compile_pattern(element, graph, earlier)
             earlier |= variables
-        return steps
+        return stages
 
-    def _compile_triples(self, block: tree.TriplesBlock, graph: TemplateTerm, earlier: set[str]) -> list[Step]:
+    def _compile_triples(self, block: tree.TriplesBlock, graph: TemplateTerm, earlier: set[str]) -> list[Stage]:
         template = QuadTemplate.from_pattern_group(tree.GroupGraphPattern([block]), self._base_iri)
         if template is None or template.blank_node_variables:
             raise NeedsGeneralPlannerError
         orders = _list_lookup_orders(template.quads, set(map(TemplateVariable, earlier)))
-        step_by_quad: dict[Sequence[TemplateTerm], Step] = {}
+        stage_by_quad: dict[Sequence[TemplateTerm], Stage] = {}
         for quad in orders[0]:
             pattern = self._slots.find_quad_slots(quad, graph)
             variables = [term for term in quad if isinstance(term, TemplateVariable)]
@@ -159,9 +159,9 @@ class WhereClauseCompiler:
                 raise NeedsGeneralPlannerError
             quad_slot = self._slots.add_slot()
             self.lookups_by_object_slot.setdefault(pattern[2], (pattern, quad_slot))
-            step_by_quad.setdefault(quad, _create_lookup_step(pattern, quad_slot))
-        plans = [[step_by_quad[quad] for quad in order] for order in orders]
-        return plans[0] if len(plans) == 1 else [_create_choice_step(plans)]
+            stage_by_quad.setdefault(quad, _create_lookup_stage(pattern, quad_slot))
+        plans = [[stage_by_quad[quad] for quad in order] for order in orders]
+        return plans[0] if len(plans) == 1 else [_create_choice_stage(plans)]
 
 
 def _list_lookup_orders(
@@ -223,7 +223,7 @@ def _count_operations(expression: tree.Expression) -> int:
     return sum(1 for _ in expression.subexpressions())
 
 
-def _create_lookup_step(pattern: QuadSlots, quad_slot: int) -> Step:
+def _create_lookup_stage(pattern: QuadSlots, quad_slot: int) -> Stage:
     subject, predicate, object_, graph = pattern
 
     def look_up(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
@@ -246,13 +246,13 @@ def _create_lookup_step(pattern: QuadSlots, quad_slot: int) -> Step:
     return look_up
 
 
-def _create_choice_step(plans: list[list[Step]]) -> Step:
+def _create_choice_stage(plans: list[list[Stage]]) -> Stage:
     def run_first_selective_plan(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         for _ in range(len(plans)):
             results = solutions
             try:
-                for step in plans[0]:
-                    results = step(results, overlay)
+                for stage in plans[0]:
+                    results = stage(results, overlay)
             except TooManyMatchesError:
                 plans.append(plans.pop(0))  # the next operation of this shape starts with the plan that succeeds
             else:
@@ -262,13 +262,13 @@ def _create_choice_step(plans: list[list[Step]]) -> Step:
     return run_first_selective_plan
 
 
-def _create_optional_step(steps: Sequence[Step]) -> Step:
+def _create_optional_stage(stages: Sequence[Stage]) -> Stage:
     def extend_if_possible(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         results = []
         for slots in solutions:
             extended = [slots]
-            for step in steps:
-                extended = step(extended, overlay)
+            for stage in stages:
+                extended = stage(extended, overlay)
             results += extended or [slots]
             if len(results) > MAX_SOLUTIONS:
                 raise NeedsGeneralPlannerError
@@ -277,7 +277,7 @@ def _create_optional_step(steps: Sequence[Step]) -> Step:
     return extend_if_possible
 
 
-def _create_graph_check_step(graph_slot: int) -> Step:
+def _create_graph_check_stage(graph_slot: int) -> Stage:
     def check_graph(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(len(solutions))
         for slots in solutions:
@@ -287,7 +287,7 @@ def _create_graph_check_step(graph_slot: int) -> Step:
     return check_graph
 
 
-def _create_bind_step(slot: int, value: Callable[[Slots], Any], cost: int) -> Step:
+def _create_bind_stage(slot: int, value: Callable[[Slots], Any], cost: int) -> Stage:
     def bind(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(cost * len(solutions))
         for slots in solutions:
@@ -297,7 +297,7 @@ def _create_bind_step(slot: int, value: Callable[[Slots], Any], cost: int) -> St
     return bind
 
 
-def _create_filter_step(condition: Callable[[Slots], bool], cost: int) -> Step:
+def _create_filter_stage(condition: Callable[[Slots], bool], cost: int) -> Stage:
     def filter_solutions(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(cost * len(solutions))
         return list(filter(condition, solutions))

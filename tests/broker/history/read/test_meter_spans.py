@@ -146,7 +146,7 @@ def test_fill_shares_use_by_time_also_beyond_max_hold(broker):
     assert meter.read(fill="previous", every="1h", max_hold="2h") == [300] * 12 + [None] * 2
 
 
-def test_step_into_the_future_is_not_shared(broker):
+def test_span_into_the_future_is_not_shared(broker):
     assert Meter(broker, [(0, 1), (10**7, 5)]).read(fill="previous", every="1d", to=hour(48)) == [0, 0]
 
 

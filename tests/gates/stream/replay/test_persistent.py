@@ -21,10 +21,10 @@ from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history import file as history_file
-from triplewire.gates.stream.history import persistent
-from triplewire.gates.stream.history.file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
-from triplewire.gates.stream.history.persistent import MIN_FILE_REWRITE_SAVINGS_BYTES, PersistentHistory
+from triplewire.gates.stream.replay import file as history_file
+from triplewire.gates.stream.replay import persistent
+from triplewire.gates.stream.replay.file import RECORD_HEADER_BYTES, ReplayFile, ReplayFileContents
+from triplewire.gates.stream.replay.persistent import MIN_FILE_REWRITE_SAVINGS_BYTES, PersistentReplayBuffer
 
 TESTS = Path(__file__).parents[3]
 # Adds events of 300 bytes forever, and prints the number of each accepted event.
@@ -34,8 +34,8 @@ from pathlib import Path
 from support.stepped import item
 from triplewire.broker.config import StreamConfig
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.history.persistent import PersistentHistory
-history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]),
+from triplewire.gates.stream.replay.persistent import PersistentReplayBuffer
+history = PersistentReplayBuffer("events", StreamConfig(history_items=300), Path(sys.argv[1]),
     sync_interval_s=0.01, rewrite_delay_s=0.01)
 while True:
     number = history.last_event_number + 1
@@ -46,7 +46,7 @@ while True:
 
 def open_history(path, clock=time.time, rewrite_delay_s=0.0, **settings):
     config = StreamConfig(**settings)
-    return PersistentHistory("events", config, path, clock, sync_interval_s=0.005, rewrite_delay_s=rewrite_delay_s)
+    return PersistentReplayBuffer("events", config, path, clock, sync_interval_s=0.005, rewrite_delay_s=rewrite_delay_s)
 
 
 def add(history, *numbers):
@@ -93,8 +93,8 @@ def test_history_reopened_with_lower_count_or_age_limits_evicts_the_excess_event
 
 
 def test_numbering_continues_after_all_events_expired(path):
-    file, _ = HistoryFile.open(path, "source-1")
-    file.rewrite(HistoryContents("source-1", [], 1000), file.size_bytes)
+    file, _ = ReplayFile.open(path, "source-1")
+    file.rewrite(ReplayFileContents("source-1", [], 1000), file.size_bytes)
     file.close()
     history = open_history(path)
     assert (history.first_event_number, history.last_event_number) == (1001, 1000)
@@ -296,7 +296,7 @@ def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
 def test_close_syncs_file_and_is_idempotent(path, monkeypatch):
     synced = []
     real = os.fsync
-    history = PersistentHistory("events", StreamConfig(), path, sync_interval_s=60.0)
+    history = PersistentReplayBuffer("events", StreamConfig(), path, sync_interval_s=60.0)
     monkeypatch.setattr(history_file.os, "fsync", lambda fd: synced.append(fd) or real(fd))
     add(history, 1)
     history.close()

@@ -8,7 +8,7 @@ import click
 import pytest
 
 from triplewire.clients.commands.common import DurationParam
-from triplewire.clients.commands.history.options import TimeParam
+from triplewire.clients.commands.historic.options import TimeParam
 
 
 @pytest.mark.parametrize(

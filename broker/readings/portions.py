@@ -1,11 +1,11 @@
-"""Where a write ends: the cuts of a batch, and the steps of a message or of a batch of uploads.
+"""Where a write ends: the cuts of a batch, and the portions of a message or of a batch of uploads.
 
 `WriteDivider._divide` is the only function that decides this, so that no way of packing readings escapes a rule.
 
-In the short form, the uploads of a batch share their steps. Their moments are merged by time, so that the dataset only
-passes through states that have existed. Such steps leave no receipts, and only the last has the batch's key. After a
-kill, the messages come again, and the readings that were applied are then late, or equal to the stored ones. That is
-harmless only because a reading in the short form does nothing but replace its predecessor.
+In the short form, the uploads of a batch share their portions. Their moments are merged by time, so that the dataset
+only passes through states that have existed. Such portions leave no receipts, and only the last has the batch's key.
+After a kill, the messages come again, and the readings that were applied are then late, or equal to the stored ones.
+That is harmless only because a reading in the short form does nothing but replace its predecessor.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from triplewire.broker.update.effects import Effect
 from .lateness import Slot
 
 MAX_RELATED_SPAN = timedelta(seconds=1)  # of the readings in one write, if a rule relates several
-MAX_LATE_READINGS_PER_STEP = 200  # they change nothing, so only the time for which other clients wait matters
+MAX_LATE_READINGS_PER_PORTION = 200  # they change nothing, so only the time for which other clients wait matters
 
 
 class NewReading(NamedTuple):
@@ -66,7 +66,7 @@ def list_messages(elements: Elements) -> list[range]:
 
 
 def sort_by_time(elements: Elements) -> list[int]:
-    """Return the indexes of the elements in the order of their steps. That order does not depend on the dataset."""
+    """Return the indexes of the elements in the order of their portions. That order does not depend on the dataset."""
     return sorted(range(len(elements.times)), key=elements.times.__getitem__)
 
 
@@ -99,7 +99,7 @@ class WriteDivider:
                 is_too_long = bool(bounds) and max(*bounds, *new_times) - min(*bounds, *new_times) > max_span
                 must_end = is_too_long or any(self._hides(index, written) for index in new_indexes)
             else:
-                is_full = self._is_short_form and late_count >= MAX_LATE_READINGS_PER_STEP
+                is_full = self._is_short_form and late_count >= MAX_LATE_READINGS_PER_PORTION
                 must_end = is_full and bool(unit) and times[unit[0]] not in bounds  # which would split a moment
             if must_end:
                 writes.append([])
@@ -118,18 +118,18 @@ class WriteDivider:
         """Check whether a new element would hide one of the values that the same write has so far."""
         return any(written.get(place, value) != value for place, value in self._values[index].items())
 
-    def needs_steps(self, message: range) -> bool:
+    def needs_portions(self, message: range) -> bool:
         """Check whether the elements of one message must not be one write."""
         return len(message) > 1 and len(self._divide(zip(message), self._max_span)) > 1
 
-    def split_into_steps(self) -> list[list[int]]:
-        """Return the indexes of the elements in each step of one message, which has a step for each moment."""
+    def split_into_portions(self) -> list[list[int]]:
+        """Return the indexes of the elements in each portion of one message, which has a portion for each moment."""
         return _flatten(self._divide(zip(sort_by_time(self._elements)), timedelta()))
 
     def cut_batch(self) -> list[int]:
-        """Return the numbers of consecutive messages that can share a write. A message that needs steps stays alone."""
+        """Return the numbers of consecutive messages that can share a write. A divided message stays alone."""
         sizes: list[int] = []
-        for are_alone, messages in groupby(self._messages, self.needs_steps):
+        for are_alone, messages in groupby(self._messages, self.needs_portions):
             if are_alone:
                 sizes += [1 for _ in messages]
             else:
@@ -151,7 +151,7 @@ class WriteDivider:
 
     def can_merge_batch(self) -> bool:
         """Check whether a batch has an upload, and whether its messages would do no harm if they came again."""
-        if not (self._is_short_form and any(map(self.needs_steps, self._messages))):
+        if not (self._is_short_form and any(map(self.needs_portions, self._messages))):
             return False
         first_values: dict[tuple[object, datetime], object] = {}
         for index, values in self._values.items():
@@ -161,7 +161,7 @@ class WriteDivider:
         return True
 
     def merge_batch(self) -> list[list[int]]:
-        """Return the indexes of the elements in each step that the messages of a batch share."""
+        """Return the indexes of the elements in each portion that the messages of a batch share."""
         times = self._elements.times
         moments: dict[tuple[datetime, int], list[int]] = {}
         for number, message in enumerate(self._messages):

@@ -28,9 +28,9 @@ from triplewire.broker.wire.items import HEARTBEAT_COMMAND
 from triplewire.broker.wire.positions import Position
 from triplewire.gates.stream.entry import StreamEntry
 
+from .buffer import BufferIdentity, ReplayBuffer
 from .evicted import MIN_REMEMBERED_EVENTS
-from .file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
-from .history import HistoryIdentity, StreamHistory
+from .file import RECORD_HEADER_BYTES, ReplayFile, ReplayFileContents
 
 _log = logging.getLogger("triplewire.gates.stream")
 
@@ -49,10 +49,10 @@ class _SyncFailure:
     """
 
     description: str
-    contents: HistoryContents | None = None
+    contents: ReplayFileContents | None = None
 
 
-class PersistentHistory(StreamHistory):
+class PersistentReplayBuffer(ReplayBuffer):
     """A stream's recent events, also written to the file at `path` so that they survive a restart.
 
     The file is created if necessary.
@@ -72,17 +72,17 @@ class PersistentHistory(StreamHistory):
         rewrite_delay_s: float = _REWRITE_DELAY_S,
     ) -> None:
         super().__init__(name, config, clock)
-        self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
+        self._file, contents = ReplayFile.open(path, config.source_id or str(uuid4()))
         self.source_id = config.source_id or contents.source_id
-        self.identity = HistoryIdentity(hashlib.sha256(self.source_id.encode()).hexdigest()[:12], 0.0)
+        self.identity = BufferIdentity(hashlib.sha256(self.source_id.encode()).hexdigest()[:12], 0.0)
         self.restore_entries(contents.entries, contents.last_event_number)
         if self._file.has_all_events():
             self.starts_after = Position()  # Heartbeats have used up any earlier numbers.
         self._sync_interval_s = sync_interval_s
         # A snapshot has the contents of a compacted file, and how many bytes of the old file they replace.
-        self._pending_rewrite_snapshot: tuple[HistoryContents, int] | None = None
+        self._pending_rewrite_snapshot: tuple[ReplayFileContents, int] | None = None
         self._rewrite_delay_s = rewrite_delay_s
-        self._delayed_rewrite_snapshot: tuple[HistoryContents, int] | None = None
+        self._delayed_rewrite_snapshot: tuple[ReplayFileContents, int] | None = None
         self._rewrite_due_at = 0.0
         self._sync_failure: _SyncFailure | None = None
         self._append_error = ""
@@ -161,8 +161,8 @@ class PersistentHistory(StreamHistory):
             failure.contents = self._copy_contents()
         self._file_changed_event.set()
 
-    def _copy_contents(self) -> HistoryContents:
-        return HistoryContents(self.source_id, list(self), self.last_event_number)
+    def _copy_contents(self) -> ReplayFileContents:
+        return ReplayFileContents(self.source_id, list(self), self.last_event_number)
 
     def _run_sync_and_rewrite_loop(self) -> None:
         is_closing = False

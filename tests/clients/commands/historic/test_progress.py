@@ -3,7 +3,7 @@
 import io
 import sys
 
-from triplewire.clients.commands.history.progress import progress_bar
+from triplewire.clients.commands.historic.progress import progress_bar
 
 
 class FakeTerminal(io.StringIO):

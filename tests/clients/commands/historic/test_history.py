@@ -122,6 +122,6 @@ def test_loading_from_hdfs_without_pyspark_suggests_installing_the_spark_extra(c
 
 
 def test_history_commands_import_without_pyspark():
-    program = "import sys; sys.modules['pyspark'] = None; import triplewire.clients.commands.history.history"
+    program = "import sys; sys.modules['pyspark'] = None; import triplewire.clients.commands.historic.history"
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert (process.returncode, process.stderr) == (0, "")

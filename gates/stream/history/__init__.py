@@ -1,1 +1,0 @@
-"""The recent events of a stream, retained in memory or in a file for consumers that reconnect."""
