@@ -4,6 +4,9 @@ BIN := $(VENV)/bin
 BIOME := npx --yes @biomejs/biome@2.6.11
 # With LOCK=/dev/null, a new environment gets the newest versions.
 LOCK ?= requirements.lock
+# The pip of Python 3.11 takes twice as long. Python compiles the modules that are used, which are few.
+INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check 'pip>=25.1' && \
+  $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --constraint $(LOCK) --editable
 # Test workers. There may be more than cores, because tests often wait for the servers that they start.
 WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
@@ -77,15 +80,15 @@ $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/run.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable .
+	$(INSTALL) .
 	@touch $@
 
 $(VENV)/docs.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable '.[docs]'
+	$(INSTALL) '.[docs]'
 	@touch $@
 
 $(VENV)/dev.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable '.[agents,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
+	$(INSTALL) '.[agents,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
 	@touch $@ $(VENV)/run.ok $(VENV)/docs.ok
 
 # The oldest supported Python chooses the versions. A pin does not apply where its version has no wheel; if the last

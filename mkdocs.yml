@@ -41,6 +41,9 @@ extra:
   polyfills:
     - assets/iframe-worker/shim.js  # for the search in pages from a folder; else it would be fetched from elsewhere
 
+not_in_nav: |
+  /run/upgrade-before-1.0.md
+
 exclude_docs: |
   hooks/
   examples/
@@ -86,6 +89,7 @@ nav:
       - use/alarms.md
       - use/history.md
       - use/dashboards.md
+      - use/rooms.md
       - use/programs.md
       - building.md
       - run/deploy.md
@@ -125,7 +129,9 @@ nav:
       - reference/command-line.md
       - reference/python.md
       - reference/limits.md
+      - reference/stability.md
       - reference/performance.md
+      - reference/comparisons.md
       - reference/sparql.md
       - reference/subscriptions.md
       - use/query-cost.md

@@ -1,4 +1,8 @@
-"""A client's permissions: scopes for operations (RFC 6749, 3.3), and rights on graphs and streams."""
+"""A client's permissions: scopes for operations (RFC 6749, 3.3), and rights on graphs and streams.
+
+Rights name graphs one by one, or all graphs. A right on an IRI prefix would have to be resolved again for each query
+and each new graph.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "17 2 * * *"
@@ -79,3 +80,23 @@ jobs:
           .venv/bin/pip install --quiet --constraint requirements.lock '.[kafka,mqtt]'
           echo "TRIPLEWIRE_OLDER_BROKER=$PWD/.venv/bin/triplewire" >> "$GITHUB_ENV"
       - run: triplewire/.ci/run test-all PART=${{ matrix.part }}/${{ strategy.job-total }}
+
+  # The packages are kept with the run. Nothing is published.
+  packages:
+    name: Build and check the packages
+    if: github.ref_type == 'tag'
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    container:
+      image: python:3.11-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 22
+      - run: .ci/packages "$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: packages
+          path: dist/

@@ -17,4 +17,9 @@ An alarm rule expands to triggers and a retention policy (`alarms/`).
 
 For retention, `time_scan.py` finds the times that expire soon, and `dependents.py` the nodes that expire with a
 subject. The core calls `append_guard.py` before each write of a client.
+
+`Automation` wraps the core, and sees each outcome before the write queue does. Retention, and any work that does not
+fit into a request, runs on clock ticks. A request visits only the triggers that have work, and the policies whose time
+property it changes. A reload subscribes to the queries of new triggers before its commit
+(`broker/server/parts/trigger_warmup.py`).
 """

@@ -10,4 +10,13 @@
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 
 Only the core writes. Syncs, snapshots and compactions run on other threads.
+
+The journal is written before the store, and a start reads the newest snapshot and the records after it. After a failed
+fsync, it is unknown which records are on the disk, so nothing is appended until a new snapshot covers the whole store.
+An *epoch* identifies each opening of a journal, so that followers notice when a leader has lost its last records
+(epochs.py).
+
+A broker can restart on a full disk. The new epoch is then stored just before the first record is appended, the disk
+engine opens read-only (read_only_store.py), and histories wait while the journal keeps their records (`Part.postpone`).
+While space is short, the journal is pruned without a new snapshot.
 """

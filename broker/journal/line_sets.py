@@ -10,6 +10,9 @@ can put the same lines into another graph.
 Subscriptions, histories and retention need objects, but only for the predicates that they watch. The lines are
 therefore grouped by predicate once, and each group is parsed when it is first read. Later readers get the same objects,
 unless the set is so large that they would take more memory than the store.
+
+Iterating over a large delta parses all of it. So ask a delta for the predicates or graphs that you need, with
+`QuadDelta.narrow` or `broker/model/quad_sets.py`.
 """
 
 from __future__ import annotations

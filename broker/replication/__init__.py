@@ -9,4 +9,12 @@ A follower replicates the journal of a leader over HTTP:
 
 Alternatively, brokers share a journal that is a Kafka topic. Each of them then runs a `KafkaReplica` (replica.py),
 and `writer_role.py` runs services only at the one that writes.
+
+The writer's core writes the store first and continues while Kafka commits, but responses wait for the commit. Kafka's
+producer epoch fences the previous writer. That broker then rolls back its uncommitted updates through the core, before
+their senders and subscribers hear of them (`broker/engine/rollback.py`). An elected broker that cannot write resigns,
+and ranks last in a new election (writer_watchdog.py).
+
+The same transactions carry the *shared state* (`broker/model/shared_state.py`): the rows of the connectors' SQLite
+files, and the encrypted clients, revocations and signing keys (`broker/security/cluster.py`).
 """

@@ -167,7 +167,7 @@ class GeneralUpdatePlanner:
             ):
                 quads = self._load_document(operation.document_iri.value)
         except RequestError:
-            if not operation.silent:
+            if not operation.silent:  # SILENT also covers a host that is not allowed.
                 raise
             quads = []
         return InsertOrDeleteDataOperation(

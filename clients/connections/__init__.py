@@ -1,1 +1,5 @@
-"""`connect`: one connection for an application's queries, subscriptions and updates."""
+"""`connect`: one connection for an application's queries, subscriptions and updates.
+
+`sender.py` delivers the outbox, `bundling.py` decides which updates share a request, and `liveness.py` notices silent
+connections.
+"""

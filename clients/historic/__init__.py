@@ -5,6 +5,11 @@ the same files (`parts/`), which `loading/` sends to a broker. For a history, th
 A register becomes ordinary updates (`register.py`), so the broker has no code for registers.
 
 No other package imports pyspark, and here only the modules that run on Spark do. Those need the extra `spark`.
+
+Spark executes a plan in its own expressions, with all rules for one source in a single pass. `plain/` evaluates the
+same plan row by row, and is tested against Spark. The manifest of the files is written last, so an unfinished run
+cannot be loaded. The files have no blank nodes, so loading one twice changes nothing. Each import keeps a copy in the
+user's state directory, with what it needs to be undone (`loading/import_log.py`).
 """
 
 from __future__ import annotations

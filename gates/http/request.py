@@ -128,6 +128,7 @@ class BodyReader:
             async with asyncio.timeout(timeout_s):
                 return await self._read_chunks()
         except TimeoutError as error:
+            # The status is 504, because SEPA's Java client takes 408 for its own timeout.
             raise DeadlineExceeded(
                 f"the body did not arrive within {timeout_s} s (http.body_timeout_s)", code="request_timeout"
             ) from error

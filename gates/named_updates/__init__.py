@@ -12,4 +12,9 @@ because the operator has written the text, and because a call cannot redirect th
   address of LOAD or SERVICE (`text_checks.py`).
 - The update still carries the graphs that the caller may read. As for any update, the response has only the counts,
   quads and violations of those graphs. The gate withholds error descriptions that could quote others (`errors.py`).
+
+After the idempotency check, the store plans each pattern of `refuse` as a trial update that is never written
+(`broker/update/refusals.py`). If only the version of a pattern in which failed comparisons count as true has a match,
+the rule cannot decide, and stops the call (`broker/update/refusal_patterns.py`). A follower forwards such an update on
+a path that earlier versions lack, so that no leader applies it unchecked.
 """

@@ -36,7 +36,7 @@ from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import QuotaResource as Countable
 
 from .entry import StreamEntry
-from .replay.history import BufferIdentity
+from .replay.buffer import BufferIdentity
 
 _LENGTH_PREFIX = struct.Struct("!I")
 

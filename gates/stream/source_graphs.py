@@ -28,7 +28,7 @@ from triplewire.broker.rights import NO_GRAPHS, GraphSet, unite_names
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .replay.history import ReplayBuffer
+from .replay.buffer import ReplayBuffer
 
 log = logging.getLogger("triplewire.gates.stream")
 

@@ -22,7 +22,8 @@ from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, RESTARTS
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
-from triplewire.broker.wire.records import UNDO_SUBPATH
+from triplewire.broker.wire.records import SEARCH_SUBPATH, UNDO_SUBPATH
+from triplewire.gates.connectors.names import CONNECTORS_URL_PATH
 from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
 from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
@@ -129,6 +130,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
     )
     return {
         **_describe_histories(),
+        **_describe_connectors(),
         **query_and_update_paths,
         paths.sparql: combined,
         paths.graph_store: _describe_graph_store(),
@@ -212,6 +214,21 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                 refusals=(404, 410),
             )
         },
+        paths.journal + SEARCH_SUBPATH: {
+            "post": _build_operation(
+                "Find records for `triplewire journal search`, in a format that is private to that command",
+                ok={"*/*": {}},
+                body=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                refusals=(404, 409, 410),
+            )
+        },
+        f"{paths.journal}/republish": {
+            "post": _build_operation(
+                "Republish the dataset to Kafka",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                refusals=(404, 409),
+            )
+        },
         paths.journal + UNDO_SUBPATH: {
             "post": _build_operation(
                 "Preview or apply the undo of one record",
@@ -220,6 +237,26 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                 refusals=(404, 409, 410, 422, 500, 502),
             )
         },
+    }
+
+
+def _describe_connectors() -> OpenApiObject:
+    json_object = _describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
+    name = _describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}
+    numbers = [_describe_parameter(bound, {"type": "integer", "minimum": 1}) for bound in ("first", "last")]
+
+    def describe(summary: str, *parameters: OpenApiObject) -> OpenApiObject:
+        return _build_operation(summary, ok=json_object, parameters=parameters, refusals=(404, 409))
+
+    return {
+        CONNECTORS_URL_PATH: {"get": describe("Return the fingerprints of the connectors, for a follower")},
+        f"{CONNECTORS_URL_PATH}/inputs/{{name}}/set-aside": {
+            "get": describe("List an input's set-aside messages", name, *numbers),
+            "post": describe("Retry an input's set-aside messages", name, *numbers),
+            "delete": describe("Discard an input's set-aside messages", name, *numbers),
+        },
+        f"{CONNECTORS_URL_PATH}/inputs/{{name}}": {"delete": describe("Delete an input's orphaned state", name)},
+        f"{CONNECTORS_URL_PATH}/outputs/{{name}}": {"delete": describe("Delete an output's orphaned state", name)},
     }
 
 
@@ -427,6 +464,7 @@ def _describe_get_and_head_routes() -> OpenApiObject:
             _describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             (),
         ),
+        ("/openapi.json", "This description", _describe_content({"type": "object"}, _JSON_MEDIA_TYPE), ()),
         ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain"), ()),
     ]
     paths = {

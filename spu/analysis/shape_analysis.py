@@ -77,6 +77,7 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
 def _list_result_columns(parsed: ParsedSparql[Select]) -> tuple[str, ...]:
     select = parsed.syntax_tree
     if select.form != "SELECT":
+        # SEPA leaves the notifications of ASK undefined, and existing clients can display a row.
         return ("boolean",) if select.form == "ASK" else ("subject", "predicate", "object")
     return tuple(select_star_columns(parsed) if select.star_text_span else (item.variable for item in select.columns))
 

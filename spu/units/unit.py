@@ -1,4 +1,4 @@
-"""The interface of all subscription processing units (SPUs).
+"""The interface of all SPARQL Processing Units (SPUs).
 
 An SPU computes how the results of a query change. After each write that can affect the query, the core calls
 `after_write`, which returns the changes. `NaiveSpu` evaluates the query again, and defines those changes. `DataflowSpu`
@@ -58,7 +58,7 @@ class BackgroundLoad(NamedTuple):
 
 
 class Spu(ABC):
-    """Base class of subscription processing units (SPUs), which compute how writes change a query's results.
+    """Base class of SPARQL Processing Units (SPUs), which compute how writes change a query's results.
 
     The methods run on the core thread, except that a background task may call `load_initial_state` and
     `get_loaded_results`. The docstring of `spu/dataflow/unit.py` gives the order of the calls.

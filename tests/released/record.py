@@ -19,7 +19,7 @@ from support.checkout import ROOT
 from .package_surface import describe_package
 from .programs import locate_output, run_program
 from .releases import RECORDING_VARIABLE, RELEASES, Release, StoredFolder
-from .server_surface import describe_broker, describe_secure_broker, describe_tracker
+from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 from .writers import WRITERS
 
@@ -27,14 +27,18 @@ FOLDER = Path(__file__).parent
 
 
 def main() -> None:
-    argparse.ArgumentParser(description=__doc__).parse_args()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument(
+        "--supplement", nargs="+", choices=WRITERS, help="Record only these scenarios, for a version that lacks them."
+    )
+    supplement = parser.parse_args().supplement
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    release = Release(project["version"])
+    release = Release(project["version"] + ("-supplement" if supplement else ""))
     if release in RELEASES:
         sys.exit(f"{release.folder} is already recorded. Set the new version in pyproject.toml.")
     (release.folder / "stored").mkdir(parents=True, exist_ok=True)
     try:
-        record_release(release)
+        record_release(release, supplement or list(WRITERS))
     except BaseException:
         # Otherwise the tests would take the incomplete folder for a release.
         (release.folder / "surface.json").unlink(missing_ok=True)
@@ -43,10 +47,10 @@ def main() -> None:
     print(f"Recorded {release.folder}")
 
 
-def record_release(release: Release) -> None:
+def record_release(release: Release, scenarios: list[str]) -> None:
     """Write a release's surface, the output of its programs, and its stored folders with their results."""
     with enter_temporary_home():
-        surface = describe_package() | describe_tracker() | describe_secure_broker()
+        surface = describe_package() | describe_tracker() | describe_secure_broker() | describe_complete_broker()
         surface |= describe_broker(surface["settings"], surface["http"])
     (release.folder / "surface.json").write_text(format_surface(surface), encoding="utf-8")
 
@@ -55,12 +59,12 @@ def record_release(release: Release) -> None:
         with enter_temporary_home():
             locate_output(program).write_text(run_program(release, program), encoding="utf-8")
 
-    for scenario, write in WRITERS.items():
+    for scenario in scenarios:
         print(f"Writing {scenario}", flush=True)
         with enter_temporary_home() as home:
             for path in FOLDER.glob(f"settings/{scenario}/*"):
                 shutil.copy(path, home)
-            write()
+            WRITERS[scenario]()
             pack_folder(home, StoredFolder(release, scenario).tar_path)
 
     # The first run records the results, and the second shows that they are reproducible.

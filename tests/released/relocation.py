@@ -81,6 +81,12 @@ def move_inputs(parent: Path) -> None:
         path.write_bytes(note.replace(bytes(Path.cwd()), bytes(parent)).ljust(len(note)))
 
 
+def move_import_log(parent: Path) -> None:
+    """Make the records of imports, which have absolute paths, say that their files are in `parent`."""
+    for record in Path().glob(".local/state/triplewire/imports/*/record.json"):
+        replace_in_file(record, re.escape(str(Path.cwd())), str(parent))
+
+
 def move_archive(parent: Path) -> None:
     """Make Spark's lists of files, which have absolute paths, say that the folder `archive` is in `parent`."""
     for path in Path().glob("archive/live/*/changes/_spark_metadata/[0-9]*"):

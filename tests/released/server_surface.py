@@ -4,18 +4,25 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
+from pathlib import Path
 from socket import SHUT_RDWR
 
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
+from support.waiting import wait_until
 from websockets.sync.client import connect
 
 from .brokers import serve_with_open_registration, serve_with_settings
 from .client import Client
-from .user import stopping
+from .user import serve, stopping
 
 _GATE_PATHS = ["/query", "/update", "/sparql", "/rdf-graph-store", "/subscribe"]
 _HTTP_PATHS = ["/explain", "/journal", "/journal/snapshot", *_GATE_PATHS, *(f"/secure{path}" for path in _GATE_PATHS)]
+_FEATURE_PATHS = [
+    *("/alarms", "/connectors", "/connectors/inputs/posts/set-aside", "/history", "/history/readings"),
+    *("/import/preview", "/inputs/posts", "/journal/search", "/journal/undo", "/prefixes", "/updates/a", "/whoami"),
+]
 _STREAM_ENDPOINTS = ["stream", "compressed", "priority", "long-polling", "publish", "publish-cont"]
 _KITCHEN = "<urn:socket:kitchen> <urn:t>"
 _QUERY = f"SELECT ?t {{ {_KITCHEN} ?t }}"
@@ -42,6 +49,24 @@ def describe_secure_broker() -> dict:
             "registration": _list_members(registration) + _list_members(grant),
             "http": _describe_routes(Client(broker.http, token)),
             "websocket with tokens": _collect_token_messages(broker, token),
+        }
+
+
+def describe_complete_broker() -> dict:
+    """Start a broker with all features and a follower, and return their sections of a surface."""
+    shutil.copytree(Path(__file__).with_name("settings") / "complete", "complete")
+    with (
+        serve("--config", "complete/broker.toml", "--data", "complete/data") as leader,
+        serve("--follow", leader.http) as follower,
+    ):
+        client, follower_client = Client(leader.http), Client(follower.http)
+        client.post("/inputs/posts", json={"id": "park", "temperature": 20})
+        wait_until(lambda: follower_client.select("SELECT * { ?s ?p 20.0 }"))
+        return {
+            "health with all features": _list_members(client.get("/health").json()),
+            "metrics with all features": _describe_metrics(client),
+            "metrics of a follower": _describe_metrics(follower_client),
+            "methods with all features": _list_allowed_methods(client, _FEATURE_PATHS),
         }
 
 

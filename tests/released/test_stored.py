@@ -25,12 +25,17 @@ from .client import Client
 from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
 from .writers import (
+    COPIED_TRIPLES,
     FIRST_READING,
     KEYED_UPDATE,
+    LATE_ALARMS,
     OPEN_ALARMS,
+    PAGED_SENSORS,
     SEPA_ARGUMENTS,
+    STORED_EVENTS,
     UPLOAD_SIZE,
     UUID_KEY,
+    post_late_readings,
     post_reading,
     post_upload,
 )
@@ -338,3 +343,62 @@ def test_pending_alarm_and_daily_totals_remain_and_an_upload_continues(stored):
         wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
         rows = client.select("SELECT * { [] tw:since ?since ; ?p ?o FILTER(?p IN (tw:about, tw:value, tw:unit)) }")
         stored.check("alarms", sorted(f"{row['since']['value']} {row['o']['value']}" for row in rows))
+
+
+@with_stored("paged")
+def test_rejected_page_is_sent_again_and_each_alarm_gets_one_all_clear(stored, webhook):
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{webhook.port}")
+    with serve("--config", "broker.toml") as broker:
+        wait_until(lambda: webhook.came)
+        for sensor in PAGED_SENSORS:
+            post_reading(Client(broker.http), sensor, 20, "2025-05-04T13:00:00Z")
+        wait_until(lambda: any(b"clear hall" in request.body for request in webhook.came))
+    messages = [json.loads(request.body).strip() for request in webhook.came]
+    assert messages == ["page cellar", "clear attic", "clear cellar", "clear hall"]
+    stored.check("messages", messages)
+
+
+@with_stored("imported")
+def test_logged_imports_can_be_undone_and_the_dashboard_matches_its_file(stored):
+    relocation.renew_history_edits("data/history/readings.sqlite")
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        stored.check("dataset", client.read_dataset())
+        stored.check("points", client.read_csv_points("readings"))
+        run("dashboards", "store", "town.json", "--url", broker.http)
+        stored.check("dataset", client.read_dataset())
+
+        provisional, validated, backfill = (line.split()[0] for line in run("import", "undo").stdout.splitlines())
+        run("import", "undo", validated, backfill, "--url", broker.http)
+        query = "SELECT * { [] <http://www.w3.org/ns/sosa/hasSimpleResult> ?value }"
+        assert sorted(float(row["value"]["value"]) for row in client.select(query)) == [12, 115]
+        assert client.read_csv_points("readings")[1:] == []
+        run("import", "undo", provisional, "--url", broker.http)
+        assert client.select(query) == []
+
+
+@with_stored("copied")
+def test_streams_continue_into_their_graphs_without_storing_an_event_twice(stored):
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        client.update("DELETE DATA { <urn:hall> <urn:t> 20 } ; INSERT DATA { <urn:hall> <urn:t> 21 }")
+        wait_until(
+            lambda: {row["t"]["value"] for row in client.select(f"SELECT * {{ {COPIED_TRIPLES} }}")} == {"21", "30"}
+        )
+        event = {"Event-Id": "new", "Source-Id": "s", "Syntax": "text/turtle", "Body": "<urn:new> <urn:is> 1 ."}
+        Client(broker.streams).post("/events/publish", json=event)
+        wait_until(lambda: client.select("SELECT * { GRAPH ?g { <urn:new> ?p ?o } }"))
+        assert len(client.select(f"SELECT * {{ {STORED_EVENTS} }}")) == 3
+        stored.check("dataset", client.read_dataset())
+
+
+@with_stored("late")
+def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        stored.check("dataset", client.read_dataset())
+        post_reading(client, "attic", 20, "2025-01-01T20:00:00Z")
+        for sensor in ("hall", "attic"):
+            post_late_readings(client, sensor)
+        wait_until(lambda: any(row["sensor"]["value"].endswith("attic") for row in client.select(LATE_ALARMS)))
+        assert len(client.select("SELECT * { ?alarm a tw:Alarm }")) == 2

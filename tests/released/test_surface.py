@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
+from importlib.resources import files
+
 import pytest
 
 from .compatibility import list_breaking_changes
-from .package_surface import describe_object, describe_package
+from .package_surface import describe_object, describe_package, list_public_names
 from .releases import RELEASES
-from .server_surface import describe_broker, describe_secure_broker, describe_tracker
+from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
 
@@ -15,7 +18,7 @@ from .user import enter_home
 def common_surface(tmp_path_factory):
     """The sections of today's surface that do not depend on a release's settings."""
     with enter_home(tmp_path_factory.mktemp("surface")):
-        return describe_package() | describe_tracker() | describe_secure_broker()
+        return describe_package() | describe_tracker() | describe_secure_broker() | describe_complete_broker()
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
@@ -25,6 +28,17 @@ def test_released_surface_has_no_breaking_changes(release, common_surface, tmp_p
         new = common_surface | describe_broker(old["settings"], common_surface["http"])
     changes = list_breaking_changes(old, new)
     assert not changes, "\n".join(changes)
+
+
+def test_each_name_of_the_manual_exists(common_surface):
+    assert "triplewire.jsap.values.to_python_value" in list_public_names() == common_surface["python"].keys()
+
+
+def test_surface_has_each_metric_of_the_bundled_alerts(common_surface):
+    rules = (files("triplewire.conf") / "operations/alerts.yml").read_text(encoding="utf-8")
+    names = {re.sub("_(bucket|sum|count)$", "", name) for name in re.findall(r"\btriplewire_\w+", rules)}
+    metrics = {name for section, entries in common_surface.items() if section.startswith("metrics") for name in entries}
+    assert names - metrics <= {"triplewire_certificate_remaining_seconds"}  # This one needs TLS.
 
 
 @pytest.mark.parametrize("section", ["commands", "python", "settings", "http", "health", "metrics"])

@@ -26,6 +26,7 @@ from support.running import RunningBroker, free_port
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
 from support.waiting import wait_until
+from support.webhooks import WebhookServer
 
 from . import relocation
 from .client import Client
@@ -37,6 +38,10 @@ UUID_KEY = "3f2b8c1e-5d47-4a90-b6e3-7c1d9a0f2e58"
 OPEN_ALARMS = "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }"
 FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
 UPLOAD_SIZE = 400
+PAGED_SENSORS = ("attic", "cellar", "hall")
+COPIED_TRIPLES = "GRAPH <urn:current> { ?room ?p ?t }"
+STORED_EVENTS = "GRAPH <urn:events> { ?sensor <http://example.org/seen> ?node }"
+LATE_ALARMS = "SELECT * { ?alarm tw:late true ; tw:about ?sensor ; tw:clearedAt [] }"
 SEPA_ARGUMENTS = ["--engine-jpar=engine.jpar", "--endpoint-jpar=endpoint.jpar", "--data=data", "--stream-port=0"]
 
 # Replaces the temporary folder in files that have absolute paths.
@@ -305,6 +310,59 @@ def _format_hour(hour):
     return (datetime(2025, 1, 1, tzinfo=UTC) + timedelta(hours=hour)).isoformat()
 
 
+def write_paged():
+    """Write the state of a pager: a delivered page, a page whose row has changed, and a rejected page."""
+    pager = WebhookServer(check=lambda body: 400 if b"cellar" in body else None).start()
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{pager.port}")
+    try:
+        with serve("--config", "broker.toml") as broker:
+            client = Client(broker.http)
+            for sensor in PAGED_SENSORS:
+                post_reading(client, sensor, 35, "2025-05-04T12:00:00Z")
+            wait_until(lambda: len(pager.attempts) >= len(PAGED_SENSORS))
+            client.update("INSERT DATA { sensor:attic ex:room 'Roof' }")
+            wait_until(lambda: any(b"Roof" in request.body for request in pager.came))
+            wait_until(lambda: not client.get("/health").json()["outputs"]["waiting"])
+    finally:
+        pager.stop()
+
+
+def write_imported():
+    """Write the log of two imports that share observations, part files with points, and a dashboard."""
+    with serve("--config", "broker.toml") as broker:
+        options = ["--mapping", "weather.toml", "--no-spark", "--url", broker.http]
+        run("import", "provisional.csv", *options)
+        run("import", "validated.csv", *options)
+        run("import", "validated.csv", *options, "--history", "readings", "--out", "points")
+        run("dashboards", "store", "town.json", "--url", broker.http)
+    relocation.move_import_log(_NEUTRAL_FOLDER)
+
+
+def write_copied():
+    """Write the marks of a stream that is copied into a graph, and of one that is added to a graph."""
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        client.update("INSERT DATA { <urn:hall> <urn:t> 20 . <urn:attic> <urn:t> 30 }")
+        _publish_events(broker.streams, "events", 3)
+        wait_until(lambda: len(client.select(f"SELECT * {{ {COPIED_TRIPLES} }}")) == 2)
+        wait_until(lambda: len(client.select(f"SELECT * {{ {STORED_EVENTS} }}")) == 3)
+
+
+def write_late():
+    """Write an alarm that late readings have raised."""
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        post_reading(client, "hall", 20, _format_hour(20))
+        post_late_readings(client, "hall")
+        wait_until(lambda: client.select(LATE_ALARMS))
+
+
+def post_late_readings(client, sensor):
+    """Post the 20 hours before a sensor's present reading, of which two are too warm."""
+    for hour in range(20):
+        post_reading(client, sensor, 35 if hour in {10, 11} else 20, _format_hour(hour))
+
+
 def write_archive():
     """Write a journal and its Parquet archive."""
     with serve("--data", "data") as broker:
@@ -328,6 +386,10 @@ WRITERS = {
     "authored": write_authored,
     "alarmed": write_alarmed,
     "interrupted": write_interrupted,
+    "paged": write_paged,
+    "imported": write_imported,
+    "copied": write_copied,
+    "late": write_late,
     "archive": write_archive,
 }
 

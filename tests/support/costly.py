@@ -17,7 +17,7 @@ MAX_CASE_S = 0.03  # a table of cheaper cases stays, however long it is
 MAX_SETUP_S = 1.5  # beyond this, the whole file moves, or its next test would start the same browser or server
 
 _HEADER = (
-    "# `make test` leaves these tests to the middle tier. `--costly=record` writes this file; see CONTRIBUTING.md."
+    "# `make test` leaves these tests to the middle tier. `--costly=record` writes this file; see tests/README.md."
 )
 
 

@@ -22,7 +22,7 @@ DURATIONS_PATH = "tests/durations.toml"
 
 _HEADER = """\
 # The seconds that each file's slow tests take, apart from those marked `promise`, with four workers on two cores.
-# `pytest --record-durations` updates this file; see CONTRIBUTING.md.
+# `pytest --record-durations` updates this file; see tests/README.md.
 """
 _COUNTED_PROPERTY = ("is_duration_counted", True)
 

@@ -1,7 +1,7 @@
 """External requirements of the tests: programs, privileges and third-party test data.
 
 A test whose requirement is missing is skipped, and the run ends with one line that names what was missing. In CI, a
-missing program or data set fails the test instead. CONTRIBUTING.md says where to get them.
+missing program or data set fails the test instead. tests/README.md says where to get them.
 """
 
 from __future__ import annotations
@@ -86,4 +86,4 @@ def summarize_missing(skipped_reports: list[pytest.TestReport]) -> str | None:
     counts = Counter(reason.partition(_SKIP_PREFIX)[2] for reason in reasons if _SKIP_PREFIX in reason)
     if not counts:
         return None
-    return f"NOT RUN: the tests that need {'; '.join(sorted(counts))}. See CONTRIBUTING.md."
+    return f"NOT RUN: the tests that need {'; '.join(sorted(counts))}. See tests/README.md."

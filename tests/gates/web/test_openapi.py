@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 
 import httpx
 import pytest
 from fastapi import APIRouter, FastAPI
+from released.brokers import serve_with_open_registration
+from released.user import enter_home, log_in, run
+from support.checkout import ROOT
 
 from triplewire.broker.config import PathsConfig
 from triplewire.gates.web.openapi import build_openapi
@@ -39,38 +43,25 @@ def find_references(node):
     return [reference for value in node for reference in find_references(value)] if isinstance(node, list) else []
 
 
-def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document):
-    assert set(document["paths"]) == {
-        "/query",
-        "/change",
-        "/sparql",
-        "/rdf-graph-store",
-        "/subscribe",
-        "/explain",
-        "/explain/patterns",
-        "/explain/removals",
-        "/import/preview",
-        "/inputs/{name}",
-        "/updates/{name}",
-        "/echo",
-        "/whoami",
-        "/prefixes",
-        "/alarms",
-        "/history",
-        "/history/{name}",
-        "/history/{name}/query",
-        "/history/{name}/rename",
-        "/history/{name}/undo",
-        "/history/{name}/edits",
-        "/journal",
-        "/journal/undo",
-        "/",
-        "/health",
-        "/subscriptions",
-        "/units",
-        "/metrics",
-        "/oauth/token",
-    }
+def test_document_has_renamed_paths_and_the_routes_of_fastapi(document):
+    assert {"/change", "/oauth/token", "/health"} <= set(document["paths"])
+    assert "/update" not in document["paths"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_document_has_each_path_of_the_manual(tmp_path):
+    tables = "\n".join(
+        line.partition(" | ")[0]
+        for page in ("http", "connectors")
+        for line in (ROOT / f"docs/reference/{page}.md").read_text(encoding="utf-8").splitlines()
+        if line.startswith("| `")
+    )
+    documented_paths = {path.replace("NAME", "{name}") for path in re.findall(r"`(?:[A-Z]+ )?(/[\w./-]+)`", tables)}
+    with enter_home(tmp_path), serve_with_open_registration() as broker:
+        run("query", "ASK {}", "--url", broker.http, "--identity", "administrator")
+        described_paths = log_in(broker.http, "administrator").get("/openapi.json").json()["paths"]
+    assert {"/query", "/connectors/inputs/{name}/set-aside"} < documented_paths <= described_paths.keys()
 
 
 def test_document_is_json_and_its_references_resolve(document):
