@@ -6,7 +6,7 @@ BIOME := npx --yes @biomejs/biome@2.6.11
 LOCK ?= requirements.lock
 # The pip of Python 3.11 takes twice as long. Python compiles the modules that are used, which are few.
 INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check 'pip>=25.1' && \
-  $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --constraint $(LOCK) --editable
+  $(BIN)/pip install -qq --disable-pip-version-check --no-compile --constraint $(LOCK) --editable
 # Test workers. There may be more than cores, because tests often wait for the servers that they start.
 WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything

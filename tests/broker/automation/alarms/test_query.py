@@ -57,7 +57,7 @@ def build_rule(settings):
 def test_incremental_query_raises_and_clears_incrementally(kind, delay):
     settings = {"key": "s", "when": "?t > 30", "value": "?t", "for": delay} | RULES[kind]
     rule = build_rule(settings)
-    for update in (*rule.steps.values(), rule.row_check):
+    for update in (*rule.transitions.values(), rule.row_check):
         assert plan_query(update.analysis)
     target = "WITH :readings" if "readings" in settings["query"] else ""
     with AlarmBroker(alarms={"warm": settings}) as broker:
@@ -81,7 +81,7 @@ def test_query_with_many_patterns_is_within_the_limits():
     rule = build_rule(
         DELAYED | {"query": f"SELECT * {{ ?s :t ?t ; :at ?at ; :limit ?limit . {patterns} {optionals} }}"}
     )
-    assert all(plan_query(update.analysis) for update in rule.steps.values())
+    assert all(plan_query(update.analysis) for update in rule.transitions.values())
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 from support.examples import examples
 from support.naive_meter import HOUR_US, NaiveMeter
 
-from triplewire.broker.history.read import meter_steps
+from triplewire.broker.history.read import meter_spans
 from triplewire.broker.history.read.number_reader import NumberReader
 from triplewire.broker.history.storage.packed_points import NO_POINTS, PackedPoints
 from triplewire.broker.history.storage.point_reader import PointReader
@@ -40,7 +40,7 @@ def open_reader(readings, merged_count, *, has_strings=False):
 
 def list_steps(reader, start_us, end_us, **options):
     rows = []
-    for steps in meter_steps.read_judged_spans(reader, (SERIES, start_us, end_us), **options):
+    for steps in meter_spans.read_judged_spans(reader, (SERIES, start_us, end_us), **options):
         resets, ignored = set(steps.resets), set(steps.ignored)
         for index, time_us in enumerate(steps.times[1:], 1):
             rows.append((time_us, steps.increases[index], index in resets, index in ignored))
@@ -77,7 +77,7 @@ def check_ranges(seed, monkeypatch):
     readings = generate_readings(rng, rng.choice([60, 2500, 5000]))
     options = {"restarts": rng.choice([None, None, True, False]), "fill": rng.random() < 0.3}
     expected = NaiveMeter(readings, options["restarts"]).list_steps(fill=options["fill"])
-    monkeypatch.setattr(meter_steps, "READINGS_PER_BATCH", rng.choice([300, 20_000]))
+    monkeypatch.setattr(meter_spans, "READINGS_PER_BATCH", rng.choice([300, 20_000]))
     # Most short ranges are beside a change, where they depend on the readings around them.
     changes = [index for index in range(1, len(readings)) if abs(readings[index][1] - readings[index - 1][1]) > 8]
     starts = rng.choices(range(len(expected)), k=10) + [index - rng.randrange(4) for index in changes[:: 1 + seed % 5]]
@@ -131,7 +131,7 @@ def test_range_without_a_fall_sees_a_dropout_within_reach(numbers, restarts, use
 
 @pytest.mark.parametrize("fill", [False, True])
 def test_meter_that_returns_after_standing_still_for_batches_counts_only_its_use(fill, monkeypatch):
-    monkeypatch.setattr(meter_steps, "READINGS_PER_BATCH", 300)
+    monkeypatch.setattr(meter_spans, "READINGS_PER_BATCH", 300)
     readings = [(index * HOUR_US // 60, number) for index, number in enumerate([5000, *[7] * 3000, 5001])]
     with open_reader(readings, 2 * len(readings)) as reader:
         options = {"restarts": None, "fill": fill, "counts_ignored": False}
