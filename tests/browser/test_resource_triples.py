@@ -66,8 +66,8 @@ def test_long_texts_wrap_and_show_their_language(page, empty_broker, axe):
 
 def test_badges_do_not_squeeze_a_long_title_on_a_phone(page, empty_broker):
     title = "Fracture Weathering, Glen Canyon, Utah, September 1961"
-    insert(empty_broker, f'hq:print a hq:E22_Man-Made_Object ; rdfs:label "{title}"')
-    open_resource(page, "print")
+    insert(empty_broker, f'hq:photo a hq:E22_Man-Made_Object ; rdfs:label "{title}"')
+    open_resource(page, "photo")  # The page has cached the labels of the other tests' resources.
     page.set_viewport_size({"width": 390, "height": 800})
     header = page.locator(".resource-view > .view-header")
     expect(header).to_contain_text("E22_Man-Made_Object")

@@ -26,7 +26,9 @@ pytestmark = pytest.mark.slow
 
 
 def _parameter(path):
-    return pytest.param(path, id=path.relative_to(DOCS).as_posix())
+    # The other pages of the guide run together in `test_guide.py`.
+    marks = [pytest.mark.promise] if path.name == "rooms.md" else []
+    return pytest.param(path, id=path.relative_to(DOCS).as_posix(), marks=marks)
 
 
 @pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path not in WITH_OWN_TEST])
