@@ -28,4 +28,9 @@ def describe_sensor_moves(
                 f"inputs.{name} moves its sensors from {old_iris[0]} to {new_iris[0]}, "
                 "while any stored readings, points and alarms stay at the old IRIs"
             )
+        elif old.config.trim_ids != new.config.trim_ids:
+            moves.append(
+                f"inputs.{name} gives other IRIs to the sensors whose IDs have whitespace around them, "
+                "while any stored readings, points and alarms stay at the old IRIs"
+            )
     return moves

@@ -19,6 +19,7 @@ CASES = [
     ('SELECT ?r { ?s <urn:p> ?o BIND("<" + ?o + ">" AS ?r) FILTER(BOUND(?r)) }', ["<x>", "<z>"]),
     ('SELECT ?r { <urn:a> <urn:p> ?r FILTER(?r + "!" = "x!") }', ["x"]),
     ('SELECT ?r { ?s <urn:p> "x", ?o BIND(STR(?s) + (?o + ?o) AS ?r) FILTER(BOUND(?r)) }', ["urn:axx"]),
+    ('SELECT ?r { ?s <urn:p> ?o BIND(COALESCE(?o, "none") + 1 AS ?r) FILTER(BOUND(?r)) }', ["2"]),
     (f'SELECT ?r {{ ?s <urn:p> "z" BIND(<{AFN}localname>(?s) AS ?r) }}', ["b"]),
     (f'SELECT ?r {{ ?s <urn:p> "z", ?o BIND((<{AFN}localname>(?s) + ?o) + ?o AS ?r) }}', ["bzz"]),
     (f'SELECT ?r {{ ?s <urn:p> "z" BIND(<{AFN}namespace>(?s) AS ?r) }}', ["http://example.org/4"]),

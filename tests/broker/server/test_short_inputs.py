@@ -103,6 +103,7 @@ def test_reload_asks_before_it_moves_the_sensors(reloadable):
     broker.reload(inputs={"a": INPUT})
     broker.reload(inputs={"a": INPUT | {"sensor": "{id}"}})
     assert "x-{id}" in broker.refuse(inputs={"a": INPUT | {"sensor": "x-{id}"}})
+    assert "whitespace" in broker.refuse(inputs={"a": INPUT | {"trim_ids": True}})
     moved = {"inputs": {"a": INPUT | {"sensor": "{id}", "base": "urn:x:"}}}
     assert "urn:x:sensor/" in broker.refuse(**moved)
     broker.reload("--yes", **moved)

@@ -8,9 +8,12 @@ from random import Random
 import httpx
 import pytest
 import rdflib
+from pyoxigraph import BlankNode, NamedNode, Triple
 from rdflib.compare import isomorphic
 from rdflib.query import Result
 from support.running import RunningBroker
+
+from triplewire.broker.wire.xml_output import write_rdf_xml
 
 RDF_XML, RESULTS_XML = "application/rdf+xml", "application/sparql-results+xml"
 GRAPH_PARSERS = {
@@ -124,3 +127,11 @@ def test_response_that_has_begun_is_aborted(client):
 def test_explain_warns_of_a_language_tag_with_capitals(client, tag, count):
     response = client.get("/explain", params={"query": f'ASK {{ ?s ?p ?o FILTER(LANG(?o) = "{tag}") }}'})
     assert [warning["kind"] for warning in response.json()["warnings"]] == ["language_case"] * count
+
+
+@pytest.mark.parametrize("label", ["1a", "a1"])
+def test_blank_node_is_an_xml_name_whatever_its_label(label):
+    file = io.BytesIO()
+    write_rdf_xml([Triple(BlankNode(label), NamedNode("urn:x:p"), BlankNode(label))], file)
+    ((subject, _, object_),) = rdflib.Graph().parse(data=file.getvalue(), format="xml")
+    assert subject == object_

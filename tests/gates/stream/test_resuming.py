@@ -9,7 +9,12 @@ from urllib.parse import quote
 import pytest
 from support.waiting import until
 
+from triplewire.broker.config import StreamConfig
+from triplewire.broker.wire.positions import get_position_after
 from triplewire.clients.streams import AsyncStreamConsumer, StreamSettings
+from triplewire.gates.stream.port.resuming import decide_resumption
+from triplewire.gates.stream.requests import ReplayParameters
+from triplewire.gates.stream.stream import open_stream
 
 from .serving import item, serving
 
@@ -74,6 +79,18 @@ async def test_consumer_gets_all_events_of_a_relay_that_has_restarted(new_order,
             accept(new, new_order)
             await until(lambda: "a3" in received)
             await expect(new, received, f"a1 b1 a2 b2 {expected}")
+
+
+@pytest.mark.parametrize(("earlier_relays", "has_gap"), [((), True), (("other",), False)])
+async def test_event_that_its_publisher_repeats_after_a_restart_does_not_hide_a_gap(earlier_relays, has_gap):
+    config = StreamConfig(overlay=True, source_id="fixed")
+    old, new = (open_stream("events", config, asyncio.get_running_loop()) for _ in range(2))
+    for stream in (old, new):
+        await stream.publish([item("a1", aggregator_ids=earlier_relays, timestamp="t")], "")
+    position = get_position_after(old.history.find_entry_by_event_id("a1").event, old.history.identity.epoch)
+    assert decide_resumption(new, ReplayParameters(position.encode(), None)).has_gap == has_gap
+    old.close()
+    new.close()
 
 
 async def test_restarted_consumer_gets_all_events_of_a_restarted_relay(tmp_path):

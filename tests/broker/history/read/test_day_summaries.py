@@ -142,7 +142,7 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
 def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, seed):
     rng = Random(seed)
     path = tmp_path / "a.sqlite"
-    values_by_key = {key: draw_values(rng, key, 600) for key in KEYS}
+    values_by_key = {key: draw_values(rng, key, 400, -200, 200) for key in KEYS}  # many days have only one point
     # The first key gets a correction, the second a late reading, and the third nothing.
     live_points = [(KEYS[0], rng.choice(list(values_by_key[KEYS[0]])), (4, 99.0, None)), (KEYS[1], 77, (4, 98.0, None))]
     (arguments,) = encode_backfill_parts(values_by_key)

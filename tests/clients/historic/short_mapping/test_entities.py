@@ -208,6 +208,13 @@ def test_draft_continues_the_live_series(export):
     }
 
 
+@pytest.mark.parametrize(("values", "factor"), [((1, 1.5, 2), 1000), ((1, 900, 2), None), ((2, 2, 2), None)])
+def test_draft_guesses_a_factor_only_for_a_total_that_rises(export, values, factor):
+    rows = "".join(f"sensor.plug_load,{value},{time}\n" for value, time in zip(values, (T1, T2, T3), strict=True))
+    export.write_text(f"entity_id,state,last_changed\n{rows}")
+    assert draft_names(export, build_series("Plug", "load", "2100"))["sensor.plug_load"].get("factor") == factor
+
+
 def test_draft_matches_no_series_that_is_ambiguous(export):
     names = draft_names(export, build_series("Fan", "mode", "auto"), build_series("Fan", "preset", "eco"))
     assert names["select.fan"]["sensor"] == "fan"

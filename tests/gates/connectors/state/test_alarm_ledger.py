@@ -78,6 +78,17 @@ async def test_alarm_without_a_row_is_reported_and_gets_its_all_clear_when_it_en
         await until(lambda: not health()["trouble"])
 
 
+async def test_alarm_without_a_row_gets_no_all_clear_when_only_its_link_returns(site, output):
+    await site.open("a1")
+    async with output() as health:
+        await site.expect("+a1")
+        await site.update("DELETE WHERE { :a ?p ?o }")
+        await until(lambda: health()["trouble"])
+        await site.update("INSERT DATA { :a tw:openAlarm a:a1 }")
+        await site.open("b1")
+        await site.expect("+b1")
+
+
 async def test_deleted_alarm_has_ended(site, output):
     await site.open("a1")
     async with output():

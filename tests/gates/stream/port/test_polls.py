@@ -78,6 +78,15 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     polls.stop_listening_to_feed()
 
 
+async def test_empty_poll_keeps_a_position_that_is_ahead_of_the_last_batch():
+    stream = open_stream("events", StreamConfig(window_s=600), asyncio.get_running_loop())
+    await stream.publish([item(1), item(2)], "")
+    assert stream.last_sent_event_number == 0
+    position = polls.find_position_after_poll(stream, stream.history.select_events_to_replay(None, 0), seen_number=2)
+    assert not len(stream.history.select_events_to_replay(position, None))
+    stream.close()
+
+
 def test_json_long_poll_without_events_returns_an_empty_array_and_head_request_has_no_body():
     assert build_poll_response(StreamEntryBatch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
     batch = StreamEntryBatch("e", (StreamEntry(1, item(1), 0.0),))
