@@ -103,6 +103,13 @@ class RuleWatch:
                 return True
         return False
 
+    def relates_sensors(self) -> bool:
+        """Implement `AlarmRules`."""
+        return any(
+            rule.query.time and (self._reaches[name].is_indirect or not rule.query.shape.has_one_reading)
+            for name, rule in self._rules.items()
+        )
+
     def record_late_readings(self, elements: Elements, plan: ElementPlan) -> set[Quad]:
         """Implement `AlarmRules`."""
         return self.late_readings.record(elements, plan, self._store.match_quads)

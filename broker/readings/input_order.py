@@ -38,6 +38,9 @@ class AlarmRules(Protocol):
     def relates_readings(self, effects: Sequence[Effect]) -> bool:
         """Check whether a rule compares one of the values that some elements replace with another reading."""
 
+    def relates_sensors(self) -> bool:
+        """Check whether a rule follows the times of several sensors' readings. Any thread may call this."""
+
     def record_late_readings(self, elements: Elements, plan: ElementPlan) -> set[Quad]:
         """Take note of the late readings of an update, and return the quads that must be written with it."""
 

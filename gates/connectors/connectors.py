@@ -33,6 +33,7 @@ from triplewire.broker.model.shared_state import SharedState
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.gates.connectors.inputs.backlog_merge import BacklogMerge
 from triplewire.gates.connectors.inputs.journaled_keys import JournaledKeyExecutor
 from triplewire.gates.connectors.inputs.settings import InputClosed, InputSettings
 from triplewire.gates.sparql.update import WriteExecutor
@@ -74,6 +75,7 @@ class Connectors:
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
     `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
+    `do_rules_relate` says whether an alarm rule depends on the order of different inputs' readings.
     """
 
     def __init__(
@@ -85,6 +87,7 @@ class Connectors:
         leader: LeaderConnectors | None = None,
         *,
         supervisor: Supervisor | None = None,
+        do_rules_relate: Callable[[], bool] = lambda: False,
     ) -> None:
         self.configured: Mapping[ConnectorName, OutputConfig | InputConfig] = {}
         self.post_secret_hashes: dict[str, bytes] = {}
@@ -95,7 +98,8 @@ class Connectors:
         self._scheduler = scheduler
         # On Kafka, an input's update is never forwarded, since the next writer runs the inputs itself.
         input_executor = writes if shared_state is None else JournaledKeyExecutor(scheduler)
-        self._factory = ConnectorFactory(config, scheduler, input_executor)
+        self._merge = BacklogMerge(do_rules_relate)
+        self._factory = ConnectorFactory(config, scheduler, input_executor, self._merge)
         self._open = OpenConnectors(self._factory, self._supervisor)
         self._states = StoredStates(self._config, shared_state)
         self._leader = leader
@@ -130,6 +134,7 @@ class Connectors:
                     await self._leader.compare()
                 self._is_running = True
                 self._find_orphans()
+                self._merge.begin(self._config.connectors.catch_up_s)
                 await self._start(self._list_startable())
             if self._leader is not None:
                 name = "the comparison with the leader's connectors"

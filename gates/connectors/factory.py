@@ -11,6 +11,7 @@ from triplewire.broker.config.connector_kinds import WEBHOOK
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.model.shared_state import StateSession
+from triplewire.gates.connectors.inputs.backlog_merge import BacklogMerge
 from triplewire.gates.connectors.inputs.settings import InputSettings
 from triplewire.gates.connectors.outputs.output import OutputConnector
 from triplewire.gates.connectors.outputs.sink import OutputSink
@@ -28,7 +29,8 @@ if TYPE_CHECKING:
 class ConnectorFactory:
     """The creator of a broker's connectors. Outputs subscribe through `scheduler`, and inputs submit to `writes`."""
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
+    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor, merge: BacklogMerge) -> None:
+        self._merge = merge
         self._limits = config.limits
         self._recognizes_keys = not config.store.query_endpoint
         self._scheduler = scheduler
@@ -95,4 +97,6 @@ class ConnectorFactory:
         state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
         if state_path is not None and session is None:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
-        return assemble_input(name, settings, state, self._update_executor, recognizes_keys=self._recognizes_keys)
+        return assemble_input(
+            name, settings, state, self._update_executor, self._merge, recognizes_keys=self._recognizes_keys
+        )

@@ -70,7 +70,13 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
             shared_state,
             leader,
             supervisor=context.supervisor,
+            do_rules_relate=self._do_rules_relate,
         )
+
+    def _do_rules_relate(self) -> bool:
+        store = self.context.engine.embedded_store
+        rules = None if store is None else store.input_order.rules
+        return rules is not None and rules.relates_sensors()
 
     @staticmethod
     def check(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from triplewire.broker.config.connector_kinds import FEED, POST
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
@@ -11,6 +12,7 @@ from triplewire.gates.sparql.update import WriteExecutor
 
 from .applied_keys import AppliedKeys
 from .attempts import Attempts
+from .backlog_merge import BacklogMerge
 from .feed import FeedApplier
 from .input import InputConnector
 from .journaled_keys import JournaledKeyExecutor
@@ -25,7 +27,13 @@ from .submission import UpdateSubmitter
 
 
 def assemble_input(
-    name: str, settings: InputSettings, state: InputConnectorStateFile, writes: WriteExecutor, *, recognizes_keys: bool
+    name: str,
+    settings: InputSettings,
+    state: InputConnectorStateFile,
+    writes: WriteExecutor,
+    merge: BacklogMerge,
+    *,
+    recognizes_keys: bool,
 ) -> InputConnector:
     """Create an input without running it.
 
@@ -38,8 +46,9 @@ def assemble_input(
     keyed_writes = KeyedWrites(writes, recognizes_keys, switch, f"inputs.{name}", is_feed=settings.config.kind is FEED)
     if settings.config.kind is POST:
         return _assemble_for_posts(name, switch, state, keyed_writes)
-    assemble = _assemble_for_feed if keyed_writes.is_feed else _assemble_for_topic
-    return assemble(name, switch, state, keyed_writes)
+    if keyed_writes.is_feed:
+        return _assemble_for_feed(name, switch, state, keyed_writes)
+    return _assemble_for_topic(name, switch, state, keyed_writes, merge)
 
 
 def _assemble_for_posts(
@@ -51,14 +60,18 @@ def _assemble_for_posts(
 
 
 def _assemble_for_topic(
-    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites
+    name: str, switch: SettingsSwitch, state: InputConnectorStateFile, writes: KeyedWrites, merge: BacklogMerge
 ) -> InputConnector:
     attempts = Attempts(name, switch)
     keys = AppliedKeys(writes, attempts)
-    source = create_source(f"inputs.{name}", switch.current.config, state, keys)
+    config = switch.current.config
+    source = create_source(f"inputs.{name}", config, state, keys)
+    if config.is_short_form or config.newest_by:
+        merge.join(name, source, config.in_flight)
     ledger = InputLedger(name, state, switch)
     submitter = UpdateSubmitter(writes, switch, attempts, keys)
-    intake = SourceIntake(source, OrderedApplier(submitter, state, ledger, attempts), switch, ledger, attempts)
+    applier = OrderedApplier(submitter, state, ledger, attempts, partial(merge.wait_for_turn, name))
+    intake = SourceIntake(source, applier, switch, ledger, attempts)
     return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
 
 

@@ -40,11 +40,20 @@ _MAX_ELEMENTS_OF_UPLOADS = 4000  # the core divides a batch in one job
 
 
 class OrderedApplier:
-    """A `DeliveryApplier` that recognizes a redelivered message by its delivery ID."""
+    """A `DeliveryApplier` that recognizes a redelivered message by its delivery ID.
+
+    `wait_for_turn` returns the deliveries that may go before those of other inputs (`backlog_merge.py`).
+    """
 
     def __init__(
-        self, submitter: UpdateSubmitter, state_file: InputConnectorStateFile, ledger: InputLedger, attempts: Attempts
+        self,
+        submitter: UpdateSubmitter,
+        state_file: InputConnectorStateFile,
+        ledger: InputLedger,
+        attempts: Attempts,
+        wait_for_turn: Callable[[Sequence[Delivery]], Awaitable[Iterable[Delivery]]] | None = None,
     ) -> None:
+        self._wait_for_turn = wait_for_turn
         self._submitter = submitter
         self._state_file = state_file
         self._ledger = ledger
@@ -54,10 +63,11 @@ class OrderedApplier:
         """Convert the pending deliveries with `settings` if that is still to do, and apply the first few."""
         if deliveries[0].converted_with is not settings:
             await self._convert(list(_select_pending(deliveries)), settings)
+        due = deliveries if self._wait_for_turn is None else await self._wait_for_turn(deliveries)
         with suppress(SettingsReplaced):
-            if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(deliveries)):
+            if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(due)):
                 return
-            batch = _take_batch(deliveries, settings.config.batch)
+            batch = _take_batch(due, settings.config.batch)
             if len(set(map(_get_partition, batch))) > 1:
                 await self._apply_parts(_divide_by_partition(batch, await self._request_cuts(batch)))
             elif batch:
