@@ -115,7 +115,7 @@ def test_time_without_a_zone_is_named_as_the_cause():
 @pytest.mark.parametrize("other_age_s", [0, 2000])
 @pytest.mark.parametrize(("end_age_s", "counts"), [(870, (0, 0)), (840, (1, 1))])
 def test_time_of_another_sensor_does_not_decide_whether_the_delay_has_passed(other_age_s, end_age_s, counts):
-    query = "SELECT * { ?sensor :in ?s ; :t ?t ; :at ?at . :a :limit ?limit }"
+    query = "SELECT * { ?sensor :in ?s ; :t ?t ; :at ?at BIND(30 AS ?limit) }"
     with start(DELAYED | {"query": query}) as broker:
         broker.update("INSERT DATA { :a :in :room . :b :in :room }")
         broker.report(20, "b", age_s=other_age_s)

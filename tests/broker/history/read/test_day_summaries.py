@@ -160,6 +160,14 @@ def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, 
     assert execute(path, "SELECT total(total) FROM day_totals") == [(99 + 98,)]
 
 
+def test_large_backfill_with_one_point_a_day_gets_a_total_for_each_day(tmp_path):
+    with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
+        (arguments,) = encode_backfill_parts({KEYS[0]: {day * DAY_US: (4, 1.0, None) for day in range(600)}})
+        file.append([build_edit(1, EditKind.BACKFILL, arguments)], Position(1, 1))
+        refresh(file)
+        assert execute(file.path, "SELECT count(*), total(total) FROM day_totals") == [(600, 600)]
+
+
 def test_range_can_start_within_a_day_that_has_merged_and_unmerged_points(tmp_path):
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
         hours = [hour * DAY_US // 24 for hour in range(24 * 10)]
