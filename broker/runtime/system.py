@@ -36,9 +36,11 @@ def measure_available_bytes() -> int | None:
     """Return how much more memory this process can use without swapping, or None if that is unknown."""
     try:
         available_bytes = _read_counters(_PROC / "meminfo")["MemAvailable:"] * 1024
-    except (OSError, KeyError):
+    except (FileNotFoundError, KeyError):
         psutil = _import_psutil()
         return None if psutil is None else int(psutil.virtual_memory().available)
+    except OSError:  # as when the process has no free file descriptor
+        return None
     with contextlib.suppress(OSError):
         # A container or a systemd unit can have a limit in its own control group, or in one above that.
         group = Path((_PROC / "self/cgroup").read_text("utf-8").rpartition("0::/")[2].strip())

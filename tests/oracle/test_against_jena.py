@@ -37,6 +37,7 @@ def broker():
 
 
 @pytest.mark.hypothesis
+@pytest.mark.timeout(3600)
 def test_generated_requests_give_jenas_results(broker, jena):
     seed = int(os.environ.get(SEED_VARIABLE) or (0 if settings.default.derandomize else secrets.randbelow(10**9)))
     reports = []

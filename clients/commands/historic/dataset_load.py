@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.broker.runtime.system import measure_available_bytes
 from triplewire.clients.commands.common import format_count, warn_of_expired_times
 from triplewire.clients.commands.status import fetch_health
 from triplewire.clients.historic.loading.corrections import Correction, Overlap, compare_with_dataset
@@ -101,6 +100,8 @@ class _DatasetLoad:
             _print_status(f"warning: {RETENTION_RAN_WARNING}")
 
     def load_into_stopped_broker(self, data: Path) -> None:
+        from triplewire.broker.runtime.system import measure_available_bytes  # which Windows cannot import
+
         def prepare(loader: OfflineRdfLoader) -> Sequence[Correction]:
             self._compare_and_record(StoreLookup(loader.store))
             self._check_memory(None if loader.is_on_disk else measure_available_bytes())
