@@ -1,4 +1,4 @@
-"""Print the figures of docs/reference/performance.md. `make figures` runs this.
+"""Print the figures of the manual, and those of further features. `make figures` runs this.
 
 Each benchmark runs in a process of its own, one after the other. Arguments select benchmarks by name.
 """
@@ -36,6 +36,7 @@ BENCHMARKS = {
     "history-groups": ("test_history_groups.py", "", {}),
     "meters": ("test_meter_reads.py", "(total- or yield) and not idle", {}),
     "backfill": ("test_backfill.py", "", {}),
+    "import-undo": ("test_import_undo.py", "", {}),
     "validation": ("test_validation.py", "", {}),
     "sizing": ("test_sizing.py", "", {}),
     "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),

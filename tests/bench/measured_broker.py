@@ -95,6 +95,10 @@ class MeasuredBroker:
                     counts[sample.labels["followed"]] += int(sample.value)
         return dict(+counts)
 
+    def read_written_bytes(self) -> int:
+        """Return how much the broker's main process has written to the disk."""
+        return psutil.Process(self._pid).io_counters().write_bytes
+
     def read_resident_mb(self) -> float:
         """Return the resident memory of the broker's main process."""
         return psutil.Process(self._pid).memory_info().rss / 2**20

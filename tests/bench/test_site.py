@@ -58,6 +58,10 @@ def start_site(stack, name, executable, arguments):
     return broker
 
 
+def measure_disk(broker):
+    return json.loads(broker.get("/health"))["journal"]["appended_bytes"], broker.read_written_bytes()
+
+
 def send_messages(publisher, phase, clocks):
     """Send the messages of a phase. `clocks` has the time of each sensor's last reading."""
     rng = random.Random(phase)
@@ -100,10 +104,12 @@ def test_reports_cpu_time_of_a_reading(tmp_path, mosquitto):
         wait_until(lambda: mosquitto.log.read_text().count("SUBACK") == len(brokers) + 1)
 
         table = BenchmarkTable("CPU ms for each reading", "arrival", *(broker.name for broker in brokers), "floor")
+        disk_table = BenchmarkTable("Bytes for each reading", "arrival", "journal", "written to the disk")
         message_count, before_ms = 0, []
         start = datetime.now(UTC) - timedelta(hours=1)
         clocks = [start + READING_INTERVAL * sensor / SENSORS for sensor in range(SENSORS)]
         for phase, (count, size, _) in PHASES.items():
+            before_bytes = [measure_disk(broker) for broker in brokers]
             send_messages(publisher, phase, clocks)
             message_count += count + 1
             after_ms = []
@@ -114,9 +120,13 @@ def test_reports_cpu_time_of_a_reading(tmp_path, mosquitto):
             after_ms.append(float(floor.stdout.readline()))
             if before_ms:  # the first phase warms up
                 table.add(phase, *((new - old) / count / size for old, new in zip(before_ms, after_ms, strict=True)))
+                for broker, old_bytes in zip(brokers, before_bytes, strict=True):
+                    sizes = (new - old for old, new in zip(old_bytes, measure_disk(broker), strict=True))
+                    disk_table.add(f"{phase}: {broker.name}", *(each / count / size for each in sizes))
             before_ms = after_ms
         for broker in brokers:
             health = json.loads(broker.get("/health"))
             assert health["history"]["recorded"] == sum(count * size for count, size, _ in PHASES.values())
             assert health["outputs"]["sent"] == len(HOT_SENSORS)
     table.print()
+    disk_table.print()
