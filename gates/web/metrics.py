@@ -88,6 +88,7 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("deletions.behind_s", "deletions_behind_seconds", "Step of the clock that deletions by age do not follow yet"),
     ("deletions.held_for_s", "deletions_held_seconds", "Time until deletions by age follow the clock again"),
     ("dataset.quads", "dataset_quads", "Quads in the dataset"),
+    ("dataset.free_memory_bytes", "dataset_free_memory_bytes", "Memory that the broker can still use"),
     ("dataset.dead", "dataset_dead_quads", "Deleted quads whose memory the store has not freed"),
     ("dataset.renewals", "dataset_renewals_total", "Compactions of the store"),
     ("dataset.renewal_s", "dataset_renewal_seconds", "Duration of the last compaction"),

@@ -133,7 +133,12 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         **_describe_connectors(),
         **query_and_update_paths,
         paths.sparql: combined,
-        paths.graph_store: _describe_graph_store(),
+        paths.graph_store: _describe_graph_store(
+            _describe_parameter("graph", _IRI_SCHEMA), _describe_parameter("default", {"type": "string", "enum": [""]})
+        ),
+        f"{paths.graph_store.rstrip('/')}/{{path}}": _describe_graph_store(
+            _describe_parameter("path", _STRING_SCHEMA, required=True) | {"in": "path"}
+        ),
         paths.subscribe: {
             "get": _build_operation(
                 "Subscribe to a query with server-sent events",
@@ -424,11 +429,7 @@ def _describe_update_endpoint() -> OpenApiObject:
     }
 
 
-def _describe_graph_store() -> OpenApiObject:
-    graph_parameters = [
-        _describe_parameter("graph", _IRI_SCHEMA),
-        _describe_parameter("default", {"type": "string", "enum": [""]}),
-    ]
+def _describe_graph_store(*graph_parameters: OpenApiObject) -> OpenApiObject:
     document = _describe_content({}, *_RDF_MEDIA_TYPES)
     success_responses = {
         "201": _describe_status(HTTPStatus.CREATED),
@@ -442,7 +443,7 @@ def _describe_graph_store() -> OpenApiObject:
         ("delete", "Drop a graph", {"others": success_responses}),
     ]
     return {
-        method: _build_operation(summary, parameters=graph_parameters, refusals=(404, 406, 412, 500, 502), **parts)
+        method: _build_operation(summary, parameters=[*graph_parameters], refusals=(404, 406, 412, 500, 502), **parts)
         for method, summary, parts in operations
     }
 

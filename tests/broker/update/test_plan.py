@@ -246,7 +246,7 @@ def test_blank_node_deleted_and_reinserted_under_another_predicate_keeps_its_ide
 
 
 def test_random_templates_with_shared_parts_match_oxigraph(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_PART", 2)
+    monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 2)
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MAX_REMEMBERED_COMBINATIONS", 3)
     rng = Random(1)
     store = Store()

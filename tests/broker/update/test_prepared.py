@@ -208,7 +208,7 @@ def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
 
 @pytest.mark.parametrize("seed", slow_after(1, range(10, 13)))
 def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypatch, seed):
-    monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_PART", 1)
+    monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 1)
     assert compare_with_general_planner(seed)["changed"] > EXAMPLES_PER_SEED * 0.2
 
 

@@ -202,19 +202,19 @@ async def test_event_from_another_node_is_stored_once_the_store_is_no_longer_ove
 async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, monkeypatch):
     inner = open_stream("events", StreamConfig(keep=True), asyncio.get_running_loop(), folder=tmp_path)
     feed = ReplicatedStreamFeed(inner, carrier)
-    append = file.HistoryFile.append
+    append = file.ReplayFile.append
 
     def full(*_):
         raise StoreError("there is no room")
 
     monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
-    monkeypatch.setattr(file.HistoryFile, "append", full)
+    monkeypatch.setattr(file.ReplayFile, "append", full)
     taking = asyncio.create_task(feed.accept_events([item("a"), item("b")], "them"))
     await until(lambda: inner.history.last_persistence_error)
     with pytest.raises(StoreError):
         await feed.publish([item("mine")], "us")
     assert not taking.done()
-    monkeypatch.setattr(file.HistoryFile, "append", append)
+    monkeypatch.setattr(file.ReplayFile, "append", append)
     await asyncio.wait_for(taking, 30)
     assert (history_ids(feed), inner.history.last_persistence_error) == (["a", "b"], "")
     inner.close()
@@ -227,23 +227,23 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
     feed = ReplicatedStreamFeed(inner, carrier, store_timeout_s=5.0)
     clock, now = loop.time, 0.0
     monkeypatch.setattr(loop, "time", lambda: clock() + now)
-    append = file.HistoryFile.append
+    append = file.ReplayFile.append
 
     def full(*_):
         raise StoreError("there is no room")
 
     monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
-    monkeypatch.setattr(file.HistoryFile, "append", full)
+    monkeypatch.setattr(file.ReplayFile, "append", full)
     taking = asyncio.create_task(feed.accept_events([item("a")], "them"))
     await until(lambda: inner.history.last_persistence_error)
     assert feed.is_available()
     now += 6.0
     assert not feed.is_available()
-    monkeypatch.setattr(file.HistoryFile, "append", append)
+    monkeypatch.setattr(file.ReplayFile, "append", append)
     await taking
     assert feed.is_available()
     with monkeypatch.context() as broken:
-        broken.setattr(file.HistoryFile, "append", full)
+        broken.setattr(file.ReplayFile, "append", full)
         with pytest.raises(StoreError):
             await feed.publish([item("mine")], "us")
     now += 6.0

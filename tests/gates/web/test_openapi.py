@@ -57,7 +57,10 @@ def test_document_has_each_path_of_the_manual(tmp_path):
         for line in (ROOT / f"docs/reference/{page}.md").read_text(encoding="utf-8").splitlines()
         if line.startswith("| `")
     )
-    documented_paths = {path.replace("NAME", "{name}") for path in re.findall(r"`(?:[A-Z]+ )?(/[\w./-]+)`", tables)}
+    documented_paths = {
+        path.replace("NAME", "{name}").replace("PATH", "{path}")
+        for path in re.findall(r"`(?:[A-Z]+ )?(/[\w./-]+)`", tables)
+    }
     with enter_home(tmp_path), serve_with_open_registration() as broker:
         run("query", "ASK {}", "--url", broker.http, "--identity", "administrator")
         described_paths = log_in(broker.http, "administrator").get("/openapi.json").json()["paths"]

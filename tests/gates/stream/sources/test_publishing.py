@@ -62,7 +62,7 @@ async def test_retrying_a_failed_publish_stops_when_the_stream_closes(tmp_path, 
     def broken(*_):
         raise StoreError("the disk failed")
 
-    monkeypatch.setattr(file.HistoryFile, "append", broken)
+    monkeypatch.setattr(file.ReplayFile, "append", broken)
     waiting = asyncio.create_task(publish_with_retry(target, [item("e1")], "us"))
     await run_ready_tasks()
     assert not waiting.done()
