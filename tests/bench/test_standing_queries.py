@@ -234,7 +234,7 @@ def measure(scenario, naive):
         timed = TimedUpdate(core, scenario.update(number))
         scenario.check(number, timed, core)
         timings.append((timed.core_s, timed.told_s, timed.cpu_s))
-        if time.perf_counter() > deadline:
+        if number and time.perf_counter() > deadline:  # the first update only warms up
             break
     warm = WARM_UP if len(timings) > 2 * WARM_UP else 1
     core_s, told_s, cpu_s = map(list, zip(*timings[warm:], strict=True))

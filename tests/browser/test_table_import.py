@@ -76,7 +76,8 @@ def test_corrected_file_replaces_the_value(page, broker):
     for value, effect in (("115.5", "5 new triples"), ("11.5", "replace 1 triple")):
         form = open_file(page, "park.csv", f"time,depth\n2026-05-01T08:00:00Z,{value}\n")
         click_button(form, "Import 1 reading")
-        expect(form.locator("output")).to_contain_text(effect)
+        expect(form.locator("output").filter(has_text=effect)).to_be_visible()
+        page.reload()
     query = "SELECT ?v { ?o <http://www.w3.org/ns/sosa/hasSimpleResult> ?v FILTER CONTAINS(STR(?o), 'park') }"
     rows = httpx.get(f"{broker.http}/query", params={"query": query}).json()["results"]["bindings"]
     assert [float(row["v"]["value"]) for row in rows] == [11.5]

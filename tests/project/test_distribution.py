@@ -75,15 +75,15 @@ def wheel(dist_folder):
 
 
 def shipped_sources() -> set[str]:
-    """Return the files in the packaged folders, except inputs of the JavaScript bundle."""
-    build_inputs = re.compile(r"gates/web/page/vendor/(.*\.mjs|package(-lock)?\.json)")
+    """Return the files in the packaged folders, except inputs of the JavaScript bundle and the page's README."""
+    unshipped = re.compile(r"gates/web/page/(README\.md|vendor/(.*\.mjs|package(-lock)?\.json))")
     paths = {
         str(path.relative_to(ROOT))
         for folder in FOLDERS
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and not {"__pycache__", "node_modules"} & set(path.parts)
     }
-    return {path for path in paths if not build_inputs.fullmatch(path)}
+    return {path for path in paths if not unshipped.fullmatch(path)}
 
 
 @packaging
