@@ -37,7 +37,7 @@ export async function selectRows(sparql, signal = undefined) {
 }
 
 /**
- * Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user.
+ * Send an update. Return { message, hasChanged, added, removed }, where `message` describes its effect for the user.
  *
  * The broker applies updates with the same `key` only once. An error has `mayBeApplied`, and if the update would add
  * violations, their `results`.
@@ -69,6 +69,7 @@ async function describeUpdate(receipt) {
     message: summary + (hasChanged && notifications !== null ? `, ${formatNumber(notifications)} notified` : ""),
     hasChanged,
     added,
+    removed,
   };
 }
 
