@@ -123,8 +123,8 @@ def bypass_trigger(
 ) -> Iterator[None]:
     """Mark the days of some points as stale, so that the block can insert or delete those points without a trigger.
 
-    The points of each series must be ordered by time. The caller must be in a transaction, so that nobody else sees the
-    file without its trigger, and must roll back if the block raises.
+    The points of each series must be ordered by time. Call this inside a transaction, so that other connections never
+    see the trigger missing, and roll back if the block raises.
     """
     if sum(len(points) for _, points in points_by_series) < _MIN_POINTS_TO_BYPASS_TRIGGER:
         yield

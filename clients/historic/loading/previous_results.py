@@ -71,7 +71,7 @@ class Withdrawal:
     """The replay of `later_records` without `record`, for all corrected observations, or only for `observations`.
 
     Attributes:
-        kept_quads: The quads of the results that remain, whoever has added them to the dataset.
+        kept_quads: The quads of the remaining results, regardless of which import added them.
     """
 
     def __init__(
