@@ -85,6 +85,7 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_certificate_remaining_seconds",
         "triplewire_deletions_behind_seconds",
         "triplewire_deletions_held_seconds",
+        "triplewire_dataset_free_memory_bytes",
         "triplewire_dataset_renewals_total",
         "triplewire_journal_sequence",
         "triplewire_journal_first_sequence",
