@@ -7,8 +7,8 @@ from a *topic* (MQTT or Kafka), or from a *feed* (a URL that is polled).
 
 - The *intake* gets the messages and applies them. Posts are applied while their senders wait (`post_intake.py`). A
   topic or a feed is read in a loop (`source_intake.py`), which passes the messages to an *applier* (`ordered.py`).
-  `feed.py` wraps that applier to skip a document that was applied already. After a start, the appliers of
-  different inputs take turns (`backlog_merge.py`).
+  `feed.py` wraps that applier to skip a document that was applied already. After a start or an outage, the
+  appliers of different inputs take turns (`backlog_merge.py`).
 - The *retrier* applies set-aside messages on request (`retry.py`).
 - All three ways end in `application.py`, which gives each *element* of a message one outcome.
 - The *switch* has the settings, and lets a reload replace them between two updates (`settings.py`).

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 
 from triplewire.broker.config.connector_kinds import FEED, POST
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
@@ -66,12 +65,11 @@ def _assemble_for_topic(
     keys = AppliedKeys(writes, attempts)
     config = switch.current.config
     source = create_source(f"inputs.{name}", config, state, keys)
-    if config.is_short_form or config.newest_by:
-        merge.join(name, source, config.in_flight)
+    member = merge.join(source, config.in_flight) if config.is_short_form or config.newest_by else None
     ledger = InputLedger(name, state, switch)
     submitter = UpdateSubmitter(writes, switch, attempts, keys)
-    applier = OrderedApplier(submitter, state, ledger, attempts, partial(merge.wait_for_turn, name))
-    intake = SourceIntake(source, applier, switch, ledger, attempts)
+    applier = OrderedApplier(submitter, state, ledger, attempts, None if member is None else member.wait_for_turn)
+    intake = SourceIntake(source, applier, switch, ledger, attempts, merge_member=member)
     return InputConnector(intake, SetAsideRetrier(state, switch, ledger, writes), switch, ledger, state)
 
 

@@ -10,6 +10,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.gates.connectors.message import BatchingSource, InputMessage, MessageSource, SourceUnavailable
 
 from .attempts import Attempts
+from .backlog_merge import MergeMember
 from .delivery import Delivery, DeliveryApplier, DeliveryState
 from .input import IntakeState
 from .ledger import InputLedger
@@ -28,7 +29,10 @@ class SourceIntake:
         settings: SettingsSwitch,
         ledger: InputLedger,
         attempts: Attempts,
+        *,
+        merge_member: MergeMember | None = None,
     ) -> None:
+        self._merge_member = merge_member
         self._source = source
         self._batching_source = source if isinstance(source, BatchingSource) else None
         self._applier = applier
@@ -60,7 +64,7 @@ class SourceIntake:
         """Receive, apply and acknowledge messages, until cancelled."""
         while True:
             try:
-                messages = await self._source.receive()
+                messages = await self._receive()
                 self._deliveries = deque(map(Delivery, messages))
                 self._next_message_waiting_since = None
                 if messages:
@@ -75,7 +79,18 @@ class SourceIntake:
 
     async def close(self) -> None:
         """Disconnect from the server."""
+        if self._merge_member is not None:
+            self._merge_member.leave()
         await self._source.close()
+
+    async def _receive(self) -> Sequence[InputMessage]:
+        messages: Sequence[InputMessage] = ()
+        try:
+            messages = await self._source.receive()
+            return messages
+        finally:
+            if self._merge_member is not None:
+                self._merge_member.record_receive(has_messages=bool(messages))
 
     async def _let_batch_fill(self, timeout_s: float) -> None:
         """Let messages gather after a batch, so that `batch` also pays at a steady rate."""

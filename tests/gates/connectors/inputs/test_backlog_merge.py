@@ -1,4 +1,4 @@
-"""After a start, a rule over two inputs raises the alarms that it would have raised without the stop."""
+"""After a stop or an outage, a rule over two inputs raises the alarms that it would have raised without that."""
 
 import asyncio
 import contextlib
@@ -7,10 +7,12 @@ import random
 import time
 import tomllib
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from paho.mqtt import publish
+from support.cutting_proxy import CuttingProxy
 from support.guide import read_blocks
 from support.waiting import until
 from support.webhooks import WebhookServer
@@ -25,17 +27,19 @@ from triplewire.gates.connectors.inputs.delivery import Delivery
 from triplewire.gates.connectors.message import Backlog, InputMessage
 
 ROOMS = ["a", "b", "c"]
+QUANTITIES = ["open", "heating"]
+DEVICES = [(room, quantity) for room in ROOMS for quantity in QUANTITIES]
 DELAY_S = 30
 STOP_S = 1000
 
 
-def build_settings(port, pager, data, batch):
+def build_settings(urls, pager, data, batch):
     blocks = [block.text for block in read_blocks("use/rooms.md") if block.title == "broker.toml"]
     guide = tomllib.loads("\n".join(blocks))
     inputs = {
-        quantity: {"url": f"mqtt://127.0.0.1:{port}/{quantity}/+", "sensor": "$topic.2", "time": "time", "batch": batch}
+        quantity: {"url": f"{url}/{quantity}/+", "sensor": "$topic.2", "time": "time", "batch": batch}
         | {"values": {quantity: "on"}}
-        for quantity in ("open", "heating")
+        for quantity, url in zip(QUANTITIES, urls, strict=True)
     }
     sections = {
         "store": {"data": str(data)},
@@ -48,7 +52,7 @@ def build_settings(port, pager, data, batch):
 
 
 @contextlib.asynccontextmanager
-async def serve(config, age_s=0):
+async def serve(config, clock):
     brokers = []
 
     @contextlib.asynccontextmanager
@@ -56,7 +60,7 @@ async def serve(config, age_s=0):
         brokers.append(broker)
         yield ListeningAddresses("", "")
 
-    async with serve_broker(config, open_gates, clock=lambda: time.time_ns() - age_s * 10**9):
+    async with serve_broker(config, open_gates, clock=lambda: time.time_ns() - clock.age_s * 10**9):
         yield brokers[0]
 
 
@@ -91,40 +95,82 @@ def list_expected_pages(readings):
     return pages
 
 
-@pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
-async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(mosquitto, tmp_path, seed, batch):
+def generate_readings(seed):
     generator = random.Random(seed)
-    devices = [(room, quantity) for room in ROOMS for quantity in ("open", "heating")]
-    readings = [(second, *generator.choice(devices), generator.random() < 0.7) for second in range(7, 900, 7)]
-    readings += [(900 + number, *device, False) for number, device in enumerate(devices)]
+    readings = [(second, *generator.choice(DEVICES), generator.random() < 0.7) for second in range(7, 900, 7)]
+    return readings + [(900 + number, *device, False) for number, device in enumerate(DEVICES)]
+
+
+def read_report(broker):
+    return broker.applier.parts[-1].status().report["inputs"]
+
+
+async def switch_everything_off(broker, mosquitto, start):
+    register = " ".join(f"sensor:{room}-{quantity} ex:in ex:{room} ." for room, quantity in DEVICES)
+    await broker.engine.scheduler.submit(Update(f"INSERT DATA {{ {register} }}"))
+    await until(lambda: mosquitto.log.read_text().count("SUBACK") == 2)
+    send(mosquitto.port, start, [(0, *device, False) for device in DEVICES])
+    await until(lambda: read_report(broker)["taken"] == len(DEVICES))
+
+
+async def assert_pages(pager, readings):
     expected = list_expected_pages(readings)
     assert len(expected) >= 6
+    await until(lambda: len(pager.came) >= len(expected))
+    pages = [json.loads(request.body)["text"] for request in pager.came]
+    assert sorted(pages, key=lambda page: page[-1]) == expected
 
-    pager = WebhookServer().start()
-    config = build_settings(mosquitto.port, pager, tmp_path / "data", batch)
+
+@pytest.fixture
+def pager():
+    server = WebhookServer().start()
+    yield server
+    server.stop()
+
+
+@pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
+async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(mosquitto, pager, tmp_path, seed, batch):
+    readings = generate_readings(seed)
+    config = build_settings([f"mqtt://127.0.0.1:{mosquitto.port}"] * 2, pager, tmp_path / "data", batch)
     start = datetime.now(UTC) - timedelta(seconds=STOP_S)
-    register = " ".join(f"sensor:{room}-{quantity} ex:in ex:{room} ." for room, quantity in devices)
+    async with serve(config, SimpleNamespace(age_s=STOP_S)) as broker:
+        await switch_everything_off(broker, mosquitto, start)
+    send(mosquitto.port, start, readings)
+    async with serve(config, SimpleNamespace(age_s=0)) as broker:
+        await until(lambda: read_report(broker)["taken"] == len(readings))
+        await assert_pages(pager, readings)
 
-    def count_taken(broker):
-        return broker.applier.parts[-1].status().report["inputs"]["taken"]
 
-    def list_pages():
-        pages = [json.loads(request.body)["text"] for request in pager.came]
-        return sorted(pages, key=lambda page: page[-1])
+@pytest.mark.parametrize("batch", [1, 50])
+async def test_input_that_reconnects_first_waits_for_the_other(mosquitto, pager, tmp_path, monkeypatch, batch):
+    monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 3600)
+    readings = generate_readings(seed=2 + batch)
+    start = datetime.now(UTC) - timedelta(seconds=STOP_S)
+    clock = SimpleNamespace(age_s=STOP_S)
+    async with CuttingProxy(lambda _: mosquitto.port) as first, CuttingProxy(lambda _: mosquitto.port) as second:
+        urls = [proxy.url.replace("http", "mqtt") for proxy in (first, second)]
+        async with serve(build_settings(urls, pager, tmp_path / "data", batch), clock) as broker:
+            await switch_everything_off(broker, mosquitto, start)
+            await until(lambda: all(each["caught_up"] for each in read_report(broker)["of"].values()))
+            outages = []
+            monkeypatch.setattr(backlog_merge, "_Outage", partial(record_outage, outages, backlog_merge._Outage))
+            for proxy in (first, second):
+                proxy.is_flowing.clear()
+                proxy.cut()
+            await until(lambda: len(outages) == 2)
+            clock.age_s = 0
+            send(mosquitto.port, start, readings)
 
-    try:
-        async with serve(config, STOP_S) as broker:
-            await broker.engine.scheduler.submit(Update(f"INSERT DATA {{ {register} }}"))
-            await until(lambda: mosquitto.log.read_text().count("SUBACK") == 2)
-            send(mosquitto.port, start, [(0, *device, False) for device in devices])
-            await until(lambda: count_taken(broker) == len(devices))
-        send(mosquitto.port, start, readings)
-        async with serve(config) as broker:
-            await until(lambda: count_taken(broker) == len(readings))
-            await until(lambda: len(pager.came) >= len(expected))
-    finally:
-        pager.stop()
-    assert list_pages() == expected
+            first.is_flowing.set()
+            await until(lambda: any(outage.ended_at for outage in outages))
+            second.is_flowing.set()
+            await until(lambda: read_report(broker)["taken"] == len(DEVICES) + len(readings))
+            await assert_pages(pager, readings)
+
+
+def record_outage(outages, create, **fields):
+    outages.append(create(**fields))
+    return outages[-1]
 
 
 def deliver(age_s):
@@ -134,38 +180,105 @@ def deliver(age_s):
 
 
 @pytest.fixture
-def pair():
-    """A merge of the input `live`, which has caught up, and the input `behind`, which has had no message yet."""
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=1000.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(backlog_merge, "time", clock)
+    return clock
+
+
+@pytest.fixture
+def pair(clock):
+    """The input `live`, which has caught up, and the input `behind`, which has had no message yet."""
     merge = backlog_merge.BacklogMerge(lambda: True)
     merge.begin(60)
-    sources = {name: SimpleNamespace(has_caught_up=name == "live", backlog=Backlog()) for name in ("live", "behind")}
-    for name, source in sources.items():
-        merge.join(name, source, in_flight=100)
-    return merge, sources
+    sources = [SimpleNamespace(has_caught_up=value, backlog=Backlog(), last_error="") for value in (True, False)]
+    return [merge.join(source, in_flight=100) for source in sources]
 
 
-@pytest.mark.parametrize("reason", ["caught up", "overflow", "stall", "limit"])
-async def test_live_input_waits_for_a_backlog_only_as_long_as_that_helps(pair, reason, monkeypatch):
-    merge, sources = pair
-    deliveries = [deliver(0)]
-    turn = asyncio.create_task(merge.wait_for_turn("live", deliveries))
-    assert list(await merge.wait_for_turn("behind", backlog := [deliver(20), deliver(10)])) == backlog
+async def start_waiting(member, deliveries):
+    turn = asyncio.create_task(member.wait_for_turn(deliveries))
     await asyncio.sleep(0.1)
     assert not turn.done()
+    return turn
+
+
+@pytest.mark.parametrize("reason", ["caught up", "overflow", "QoS 0", "closed", "stall", "limit"])
+async def test_live_input_waits_for_a_backlog_only_as_long_as_that_helps(pair, clock, reason, monkeypatch):
+    live, behind = pair
+    assert list(await behind.wait_for_turn(backlog := [deliver(20), deliver(10)])) == backlog
+    turn = await start_waiting(live, deliveries := [deliver(0)])
 
     if reason == "caught up":
-        sources["behind"].has_caught_up = True
+        behind.source.has_caught_up = True
     elif reason == "overflow":
-        sources["live"].backlog = Backlog(message_count=50)
+        live.source.backlog = Backlog(message_count=50)
+    elif reason == "QoS 0":
+        live.source.has_caught_up = False
+        live.source.backlog = Backlog(message_count=50, volatile_count=50)
+    elif reason == "closed":
+        behind.leave()
     elif reason == "stall":
-        monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 0)
+        clock.now += 6
     else:
         monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 3600)
-        monkeypatch.setattr(backlog_merge, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 60))
-    assert list(await asyncio.wait_for(turn, 4)) == deliveries
+        clock.now += 60
+    assert list(await asyncio.wait_for(turn, 30)) == deliveries
 
 
 async def test_reading_from_the_future_does_not_hold_up_its_input(pair):
-    merge, _ = pair
     future, present = deliver(-86400), deliver(0)
-    assert list(await asyncio.wait_for(merge.wait_for_turn("live", [future, present]), 4)) == [future]
+    assert list(await asyncio.wait_for(pair[0].wait_for_turn([future, present]), 30)) == [future]
+
+
+def record(member, error="", *, has_messages=False, **backlog):
+    member.source.last_error = error
+    member.source.backlog = Backlog(**backlog)
+    member.record_receive(has_messages=has_messages)
+
+
+@pytest.fixture
+def running_pair(pair, clock):
+    pair[1].source.has_caught_up = True
+    clock.now += 3600
+    return pair
+
+
+@pytest.mark.parametrize("end", ["idle", "live messages", "limit"])
+async def test_input_waits_after_a_shared_outage_until_the_other_has_caught_up(running_pair, clock, end):
+    first, second = running_pair
+    record(first, "down")
+    clock.now += 90
+    record(second, "down")
+    clock.now += 600
+    record(first, has_messages=True)
+    turn = await start_waiting(first, deliveries := [deliver(0)])
+    clock.now += 40  # The other input may still be between two attempts to connect.
+    await asyncio.sleep(0.1)
+    assert not turn.done()
+
+    if end == "limit":
+        clock.now += 20
+    else:
+        for is_holding in (False, False, True, False):
+            record(second, has_messages=True, has_uncounted_messages=is_holding)
+            await second.wait_for_turn([deliver(500)])
+            clock.now += 1.5
+            await asyncio.sleep(0.06)
+        assert not turn.done()
+        clock.now += 1
+        record(second, has_messages=end == "live messages")
+    assert list(await asyncio.wait_for(turn, 30)) == deliveries
+
+
+@pytest.mark.parametrize("own_outage", [False, True])
+async def test_input_does_not_wait_for_an_outage_that_it_has_not_shared(running_pair, clock, own_outage):
+    first, second = running_pair
+    record(second, "down")
+    clock.now += 600
+    if own_outage:
+        record(first, "down")
+    else:
+        record(second, has_messages=True, message_count=1000)
+    record(first, has_messages=True)
+    deliveries = [deliver(0)]
+    assert list(await asyncio.wait_for(first.wait_for_turn(deliveries), 30)) == deliveries
