@@ -9,18 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, TypeAlias
 
 from triplewire.broker.automation.alarms.rule import AlarmRule
 from triplewire.broker.automation.alarms.stored import StoredAlarms
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import Query
 from triplewire.broker.rights import Rights, graph_name_for_rights
 from triplewire.broker.server.engine import Engine
 from triplewire.gates.history.keys_query import evaluate_keys_query
 
-_FieldsByRule: TypeAlias = dict[str, dict[str, Any]]
+_Fields: TypeAlias = dict[str, Any]
+_FieldsByRule: TypeAlias = dict[str, _Fields]
 
 _REUSE_TO_WORK_RATIO = 100
 _MAX_KEYS_REUSE_S = 300.0
@@ -35,45 +36,34 @@ class AlarmCounts:
     def __init__(self, rules: Mapping[str, AlarmRule], engine: Engine) -> None:
         self._rules = rules
         self._engine = engine
-        self._keys = PacedCount(lambda: self._count_keys(rules), _MAX_KEYS_REUSE_S)
-        # The warning that a rule watches nothing must end soon after its data has arrived.
-        self._empty_rule_names: list[str] = []
-        self._first_keys = PacedCount(lambda: self._count_keys(self._empty_rule_names), _MAX_ALARMS_REUSE_S)
-        self._alarms = PacedCount(lambda: asyncio.to_thread(self._count_alarms), _MAX_ALARMS_REUSE_S)
+        self._keys = {
+            name: PacedCount(partial(self._count_keys, rule), _limit_keys_reuse) for name, rule in rules.items()
+        }
+        self._keys_lock = asyncio.Lock()  # many rules must not occupy all readers
+        self._alarms = PacedCount(partial(asyncio.to_thread, self._count_alarms), lambda _: _MAX_ALARMS_REUSE_S)
 
     async def report(self, rights: Rights) -> _FieldsByRule:
         """Return the counts of each rule whose alarms the client may read.
 
         `watched`, `warning` and `properties` also need the right to read all graphs that the rule reads.
         """
-        keys, alarms = await asyncio.gather(self._keys.read(), self._alarms.read())
-        self._empty_rule_names = empty_names = [name for name, fields in keys.items() if fields.get("watched") == 0]
-        if empty_names:
-            first_keys = await self._first_keys.read()
-            keys = keys | {name: first_keys[name] for name in empty_names if name in first_keys}
+        alarms, *keys = await asyncio.gather(self._alarms.read(), *(count.read() for count in self._keys.values()))
         report = {}
-        for name, rule in self._rules.items():
+        for (name, rule), rule_keys in zip(self._rules.items(), keys, strict=True):
             if rights.may_read(graph_name_for_rights(rule.graph)):
                 properties = {"properties": rule.query.quantities} if rule.query.quantities else {}
-                readable_keys = keys.get(name, {}) | properties if rights.may_read_all(rule.source_graphs) else {}
+                readable_keys = rule_keys | properties if rights.may_read_all(rule.source_graphs) else {}
                 report[name] = readable_keys | alarms.get(name, {})
         return report
 
-    async def _count_keys(self, names: Iterable[str]) -> _FieldsByRule:
-        counts: _FieldsByRule = {}
-        for name in names:
-            rule = self._rules[name]
-            try:
-                count = await self._evaluate_count(rule.key_count_query)
-            except BrokerError as error:
-                counts[name] = {"warning": f"the watched keys cannot be counted: {error.description:.200}"}
-            else:
-                counts[name] = {"watched": count, "warning": "" if count else _NO_KEYS_WARNING}
-        return counts
-
-    async def _evaluate_count(self, query: Query) -> int:
-        _header, count = (await evaluate_keys_query(self._engine.scheduler, query)).split()
-        return int(count)
+    async def _count_keys(self, rule: AlarmRule) -> _Fields:
+        try:
+            async with self._keys_lock:
+                _header, text = (await evaluate_keys_query(self._engine.scheduler, rule.key_count_query)).split()
+        except BrokerError as error:
+            return {"warning": f"the watched keys cannot be counted: {error.description:.200}"}
+        count = int(text)
+        return {"watched": count, "warning": "" if count else _NO_KEYS_WARNING}
 
     def _count_alarms(self) -> _FieldsByRule:
         store = self._engine.require_embedded_store()
@@ -85,29 +75,37 @@ class AlarmCounts:
         return counts
 
 
+def _limit_keys_reuse(fields: _Fields) -> float:
+    """Return how long a count of keys may be reused. The warning of no keys must end soon after data has arrived."""
+    return _MAX_ALARMS_REUSE_S if fields.get("watched") == 0 else _MAX_KEYS_REUSE_S
+
+
 class PacedCount:
-    """A cache of the result of `count`, which runs on demand and once at a time."""
+    """A cache of the result of `count`, which runs on demand and once at a time.
+
+    `limit_reuse` returns the longest time for which a result may be reused, in seconds.
+    """
 
     def __init__(
         self,
-        count: Callable[[], Awaitable[_FieldsByRule]],
-        max_reuse_s: float,
+        count: Callable[[], Awaitable[_Fields]],
+        limit_reuse: Callable[[_Fields], float],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._count = count
-        self._max_reuse_s = max_reuse_s
+        self._limit_reuse = limit_reuse
         self._clock = clock
-        self._result: _FieldsByRule = {}
+        self._result: _Fields = {}
         self._due_at = clock()
         self._task: asyncio.Task[None] | None = None
 
-    async def read(self) -> _FieldsByRule:
+    async def read(self) -> _Fields:
         """Count again if that is due. If the count is slow, return the previous result, or nothing if that is old."""
         if self._task is None and self._due_at <= self._clock():
             self._task = asyncio.create_task(self._refresh())
         if self._task is not None:
             await asyncio.wait([self._task], timeout=_MAX_WAIT_S)
-        return self._result if self._clock() < self._due_at + self._max_reuse_s else {}
+        return self._result if self._clock() < self._due_at + self._limit_reuse(self._result) else {}
 
     async def _refresh(self) -> None:
         started_at = self._clock()
@@ -116,4 +114,4 @@ class PacedCount:
         finally:
             self._task = None
         now = self._clock()
-        self._due_at = now + min(_REUSE_TO_WORK_RATIO * (now - started_at), self._max_reuse_s)
+        self._due_at = now + min(_REUSE_TO_WORK_RATIO * (now - started_at), self._limit_reuse(self._result))

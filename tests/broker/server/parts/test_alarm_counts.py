@@ -69,7 +69,7 @@ async def test_polls_share_a_count_and_do_not_wait_for_a_blocked_one(monkeypatch
         now += 1
         return {"run": run_count}
 
-    paced = PacedCount(count, 300, lambda: now)
+    paced = PacedCount(count, lambda _: 300, lambda: now)
     is_unblocked.set()
     assert await asyncio.gather(paced.read(), paced.read()) == [{"run": 1}] * 2
     now += 90
