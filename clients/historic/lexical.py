@@ -14,6 +14,7 @@ SOSA_OBSERVATION = f"<{SOSA}Observation>"
 SOSA_MADE_BY_SENSOR = f"<{SOSA}madeBySensor>"
 SOSA_RESULT_TIME = f"<{SOSA}resultTime>"
 SOSA_OBSERVED_PROPERTY = f"<{SOSA}observedProperty>"
+SOSA_RESULT = f"<{SOSA}hasResult>"
 SOSA_SIMPLE_RESULT = f"<{SOSA}hasSimpleResult>"
 
 NUMERIC_RESULT_PATTERN = r"^[-+.0-9Ee]+$"

@@ -14,38 +14,34 @@ import os
 import re
 import sys
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from triplewire.clients.historic.plain.evaluation import Quad
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
-from triplewire.clients.historic.short_mapping.names import QUDT
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.historic.short_mapping.units import SYMBOL_BY_UNIT_IRI
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .errors import HistoryError
-from .lexical import RDF_TYPE, SOSA, SOSA_SIMPLE_RESULT
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
+from .upload_updates import build_insertion, build_removal, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
-_SUBJECTS_PER_UPDATE: Final = 1000  # Other clients' updates can run between the batches.
 _MAX_UPDATES_CHARS: Final = 62 << 20  # The page refuses a response of more than 64 MiB.
 _MAX_LISTED_REJECTIONS: Final = 5
 _MAX_LISTED_IRIS: Final = 101  # The page's query filters by at most 100.
 _MAX_MEMORY_BYTES: Final = 2 << 30
 _MAX_WRITTEN_FILE_BYTES: Final = 128 << 20
 _MAX_CPU_S: Final = 120  # Ends the process if the broker was killed first.
-_HAS_RESULT: Final = f"<{SOSA}hasResult>"
 _LABEL_BY_KEY: Final = {"column": "time", "template": "time", "formats": "time format", "nulls": "missing values"}
 _GUESS_REGEX: Final = re.compile(
     r'"?(?P<key>\w+)"? = (?:\{ \w+ = )?(?P<value>.*?)(?: \})?  # guess: (?P<reason>.*)'
@@ -83,9 +79,9 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     response |= _describe_result(preview, mapping.base_iri) | {"is_too_large": is_too_large}
     response["warning"] = draft.failure or response["warning"]
     if with_updates and not is_too_large:
-        batches = list(_split_into_batches(preview.quads))
-        updates = list(map(_build_update, batches))
-        removals = list(map(_build_removal, batches))
+        batches = list(split_into_batches(preview.quads))
+        updates = list(map(build_insertion, batches))
+        removals = list(map(build_removal, batches))
         if sum(map(len, updates + removals)) > _MAX_UPDATES_CHARS:
             return response | {"is_too_large": True}
         response |= {"updates": updates, "removals": removals}
@@ -185,55 +181,6 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
         "sensors": list(dict.fromkeys(reading.sensor for reading in preview.readings))[:_MAX_LISTED_IRIS],
         "properties": list(dict.fromkeys(reading.property for reading in preview.readings))[:_MAX_LISTED_IRIS],
     }
-
-
-def _split_into_batches(quads: Sequence[Quad]) -> Iterator[list[Quad]]:
-    """Yield the triples of each request. A draft names no graph.
-
-    An observation and its result are in the same request, because retention may delete the observation at once.
-    """
-    observation_by_result = {value: subject for subject, predicate, value in quads if predicate == _HAS_RESULT}
-    quads_by_owner: dict[str, list[Quad]] = {}
-    for quad in quads:
-        quads_by_owner.setdefault(observation_by_result.get(quad[0], quad[0]), []).append(quad)
-    batch: list[Quad] = []
-    subjects: set[str] = set()
-    for own_quads in quads_by_owner.values():
-        batch += own_quads
-        subjects.update(quad[0] for quad in own_quads)
-        if len(subjects) >= _SUBJECTS_PER_UPDATE:
-            yield batch
-            batch = []
-            subjects.clear()
-    if batch:
-        yield batch
-
-
-def _build_update(quads: Sequence[Quad]) -> str:
-    pairs_by_subject: dict[str, list[str]] = {}
-    for subject, predicate, value in quads:
-        pairs_by_subject.setdefault(subject, []).append(f"{'a' if predicate == RDF_TYPE else predicate} {value}")
-    statements = "".join(f"{subject} {' ; '.join(pairs)} .\n" for subject, pairs in pairs_by_subject.items())
-    return f"INSERT DATA {{\n{statements}}}"
-
-
-def _build_removal(quads: Sequence[Quad]) -> str:
-    """Return the operation that deletes the stored results which `quads` replace, as in `loading/corrections.py`.
-
-    A result with a unit is always deleted, because the update then inserts all its parts again.
-    """
-    subjects_with_units = {subject for subject, predicate, _ in quads if predicate == _HAS_RESULT}
-    rows = " ".join(
-        f"({subject} {'UNDEF' if subject in subjects_with_units else value})"
-        for subject, predicate, value in quads
-        if predicate == SOSA_SIMPLE_RESULT
-    )
-    quantity = f"?o {_HAS_RESULT} ?r . ?r a <{QUDT}QuantityValue> ; <{QUDT}numericValue> ?number ; <{QUDT}unit> ?unit"
-    return (
-        f"DELETE {{ ?o {SOSA_SIMPLE_RESULT} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
-        f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!BOUND(?new) || !sameTerm(?old, ?new)) "
-        f'OPTIONAL {{ {quantity} FILTER (REPLACE(STR(?o), "observation/", "result/") = STR(?r)) }} }}'
-    )
 
 
 def _limit_resources() -> None:

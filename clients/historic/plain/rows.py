@@ -267,10 +267,18 @@ def _replace_undecodable(text: str) -> str:
 
 def _split_upload(text: str, message: Any, list_path: JsonPathSteps) -> list[tuple[str, Any]]:
     """Return the text and the value of each element of a message's list, or of the message if it lacks that list."""
+    elements = select_upload_elements(message, list_path)
+    if elements is None:
+        return [(text, message)]
+    return [(_format_json(element, sort_keys=True), element) for element in elements]
+
+
+def select_upload_elements(message: Any, list_path: JsonPathSteps) -> list[Any] | None:
+    """Return the elements of a message's list that are not null, or None if the message lacks that list."""
     match select_json_values(message, list_path):
         case [list(elements)]:
-            return [(_format_json(element, sort_keys=True), element) for element in elements if element is not None]
-    return [(text, message)]
+            return [element for element in elements if element is not None]
+    return None
 
 
 def _parse_json(text: str, iterator: JsonPathSteps = ()) -> tuple[Any, RowRejectionReason | None]:

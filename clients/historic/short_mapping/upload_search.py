@@ -13,10 +13,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from triplewire.broker.values.missing import parse_finite_number
-from triplewire.clients.historic.plain.evaluation import select_json_values
 from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import flatten_record, format_cell, label_fields
-from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS
+from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, select_upload_elements
 from triplewire.clients.historic.plan import MESSAGE_FIELD
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.unpacked import open_source_file
@@ -34,9 +33,8 @@ _MAX_PARSED_BYTES: Final = 8 << 20
 _MAX_NAME_BYTES: Final = 100
 _LIST_START_REGEX: Final = re.compile(RECORD_LIST_PATTERN.encode())
 # Unlike the headers of tables, the keys of messages often join words without a separator, as in `chipid`.
-_ID_NAME_REGEX: Final = re.compile(
-    r"(?i)(?!.*(?:humid|valid|grid|liquid|fluid)$).*(?:id|eui|serial|station|sensor|device|meter|node)"
-)
+_ID_NAME_ENDINGS: Final = ("id", "eui", "serial", "station", "sensor", "device", "meter", "node")
+_WORDS_THAT_END_LIKE_IDS: Final = ("humid", "valid", "grid", "liquid", "fluid")
 _FRACTION_REGEX: Final = re.compile(r"(?<=:\d\d)\.\d+")
 
 
@@ -124,11 +122,9 @@ def add_upload_rows(rows: list[Fields], messages: Sequence[Any], path: JsonPathS
     if not all(map(_is_single_message, rows)):
         return
     for message in messages:
-        match select_json_values(message, path):
-            case [list(elements)]:
-                envelope = flatten_record({MESSAGE_FIELD: message})
-                records = [element for element in elements if isinstance(element, dict | list)]
-                rows.extend(flatten_record(record) | envelope for record in records[:_MAX_INSPECTED_RECORDS])
+        envelope = flatten_record({MESSAGE_FIELD: message})
+        records = [each for each in select_upload_elements(message, path) or () if isinstance(each, dict | list)]
+        rows.extend(flatten_record(record) | envelope for record in records[:_MAX_INSPECTED_RECORDS])
 
 
 def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[JsonPathSteps]]:
@@ -156,4 +152,6 @@ def _is_single_message(row: Fields) -> bool:
 
 
 def _may_be_name(path: JsonPathSteps, value: Any) -> bool:
-    return _ID_NAME_REGEX.fullmatch(str(path[-1])) is not None or parse_finite_number(format_cell(value)) is None
+    key = str(path[-1]).lower()
+    is_id = key.endswith(_ID_NAME_ENDINGS) and not key.endswith(_WORDS_THAT_END_LIKE_IDS)
+    return is_id or parse_finite_number(format_cell(value)) is None

@@ -42,7 +42,7 @@ def test_preview_has_the_readings_and_stores_nothing_until_its_updates_are_sent(
 
 
 def test_each_update_has_its_observations_together_with_their_results(tmp_path, monkeypatch):
-    monkeypatch.setattr("triplewire.clients.historic.upload._SUBJECTS_PER_UPDATE", 5)
+    monkeypatch.setattr("triplewire.clients.historic.upload_updates._SUBJECTS_PER_UPDATE", 5)
     rows = [f"2024-07-15T10:{minute:02}:00Z,{minute}.5,{minute}\n" for minute in range(20)]
     (tmp_path / "a.csv").write_text("time,Temp (\u00b0C),Visitors\n" + "".join(rows), encoding="utf-8")
     updates = preview_upload(tmp_path / "a.csv", DraftCorrections(), with_updates=True)["updates"]
