@@ -13,7 +13,7 @@ from typing import Final, Self
 
 from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.historic.loading.corrections import Overlap
-from triplewire.clients.historic.loading.dataset_undo import has_unrepeated_readings, record_overlap
+from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings, record_overlap
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.import_points import has_unreplaced_points
 from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
@@ -59,7 +59,7 @@ class ImportRecorder:
             if overlap is None:
                 return
             record_overlap(record, overlap, ImportLog(os.environ).list_records(), lookup)
-            self._warn(record, lambda earlier: has_unrepeated_readings(earlier, record, lookup))
+            self._warn(record, lambda earlier: has_unreplaced_readings(earlier, record, overlap, lookup))
 
     def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor) -> None:
         """Record an import into a history, before it stores anything. Raises `ConnectionLost`."""

@@ -32,7 +32,7 @@ _RETRY_TIMEOUT_S = OnlineLoadSettings().retry_timeout_s
 @broker_options()
 @click.argument("ids", nargs=-1, metavar="[ID]...")
 def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> None:
-    """Remove the readings of earlier imports from a running broker. Without an ID, list the imports.
+    """Remove the readings of earlier imports from a running broker. Without an ID, list the imports, oldest first.
 
     The command knows the imports that you have made on this machine. It keeps the readings that the broker had before
     an import, those that your other imports have stated too, and the descriptions of sensors. It restores the values

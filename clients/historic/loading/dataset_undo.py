@@ -84,11 +84,19 @@ def record_overlap(
         record.save_present_lines(overlap.read_present_lines())
 
 
-def has_unrepeated_readings(earlier: ImportRecord, record: ImportRecord, lookup: QuadLookup) -> bool:
-    """Return whether the dataset has readings from an earlier import that the import `record` does not contain."""
+def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap: Overlap, lookup: QuadLookup) -> bool:
+    """Return whether the dataset has readings from an earlier import that the import `record` leaves beside its own."""
     if not earlier.knows_present_lines:
         return False
-    return _has_any_line(_exclude_lines(_read_owned_readings(earlier), _hash_lines(_read_readings(record))), lookup)
+    # A line is recognized without its object, because the store may have written that in another form.
+    corrected = {
+        f"{quad.subject} {quad.predicate}".encode() for each in overlap.corrections for quad in each.removed_quads
+    }
+    unrepeated = _exclude_lines(_read_owned_readings(earlier), _hash_lines(_read_readings(record)))
+    remaining = (
+        [line for line in lines if b" ".join(line.split(b" ", 2)[:2]) not in corrected] for lines in unrepeated
+    )
+    return _has_any_line(remaining, lookup)
 
 
 def undo_import(

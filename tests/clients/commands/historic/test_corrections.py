@@ -66,6 +66,14 @@ def test_validated_file_replaces_the_provisional_one_until_it_is_undone(
     assert site.read_all() == provisional
 
 
+@pytest.mark.parametrize("mapping", ["celsius", "plain"])
+def test_earlier_import_with_another_mapping_is_named_only_if_its_readings_stay(site, mapping):
+    Path("scaled.toml").write_text(MAPPING.format(zone="UTC", unit=', unit = "K", factor = 0.1'))
+    site.import_file("provisional", "scaled")
+    assert site.import_file("provisional", mapping) == []
+    assert set(site.import_file("provisional", "rome")) == set(site.list_ids()[:2])
+
+
 def test_triples_of_others_and_of_other_graphs_stay(site):
     site.import_file("provisional", "utc", *TARGETS["graph"])
     site.import_file("provisional", "utc")
