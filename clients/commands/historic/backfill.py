@@ -44,6 +44,7 @@ class HistoryDestination:
     name: str
     broker: LoadDestination
     points: PointMapping
+    mixes_units: bool = False
 
     @classmethod
     def prepare(
@@ -68,10 +69,11 @@ class HistoryDestination:
             history = find_history(client, name)
         points = plan_points(mapping, history)
         mapped_units = find_mapped_units(points.plan)
-        for warning in describe_mixed_units(mapped_units, history.units):
+        warnings = list(describe_mixed_units(mapped_units, history.units))
+        for warning in warnings:
             print_warning(warning)
         print_notes(list(describe_unchecked_units(mapped_units, history.units)))
-        return cls(name, broker, points)
+        return cls(name, broker, points, mixes_units=bool(warnings))
 
     @property
     def display_name(self) -> str:

@@ -58,8 +58,9 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         click.Abort: The user has not answered.
     """
     drafted = _draft(file, corrections)
-    has_chosen_readings = isinstance(drafted, MappingDraft) and kept_columns and corrections.sensor_columns
-    if not corrections.kind and not has_chosen_readings:
+    has_chosen_readings = kept_columns and corrections.sensor_columns
+    is_plainly_readings = isinstance(drafted, MappingDraft) and (has_chosen_readings or not drafted.may_list_things)
+    if not corrections.kind and not is_plainly_readings:
         print_notes([_describe_guessed_kind(drafted)])
     if kept_columns:
         drafted, corrections = _keep_columns(file, drafted, corrections, kept_columns)

@@ -192,7 +192,7 @@ class _ImportCommand(SectionedCommand, click.Group):
     is_flag=True,
     help=(
         "Import a register even if that removes most of its things, or overwrites those of another register. "
-        "Do not ask if a file contradicts the mapping's zone."
+        "Do not ask if a file contradicts the mapping's zone, or if a history would get a quantity in two units."
     ),
 )
 @click.option(
@@ -249,6 +249,8 @@ def load(  # noqa: PLR0917 - one for each option
     if dry_run:
         _run_dry(mapping_file, mapping, paths, spark, (backfill or destination) if should_load else None)
         return
+    if backfill is not None and backfill.mixes_units and not force:
+        _confirm_import()
     if register is not None and not needs_parts():
         result = map_without_spark(located, spark, "this import")
         if result is not None:
@@ -317,7 +319,13 @@ def _run_dry(
 def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:
     """Warn of a guessed or contradicted zone. Raise `click.ClickException` if the user then declines to go on."""
     warn_of_guessed_zone(mapping_file.read_text("utf-8", "replace"))
-    if warn_of_wrong_zone(notes) and may_ask and is_interactive() and not click.confirm("Import anyway?", err=True):
+    if warn_of_wrong_zone(notes) and may_ask:
+        _confirm_import()
+
+
+def _confirm_import() -> None:
+    """On a terminal, ask whether to go on after a warning. Raise `click.ClickException` if the user declines."""
+    if is_interactive() and not click.confirm("Import anyway?", err=True):
         raise click.ClickException("nothing was loaded")
 
 

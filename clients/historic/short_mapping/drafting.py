@@ -39,6 +39,7 @@ from .draft_text import (
 )
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
 from .drafted_times import DetectedTimeColumns
+from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
 from .record_sample import RecordSample, open_record_sample
@@ -93,6 +94,8 @@ class MappingDraft:
     """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
     header_line: int = 0
     """The number of the line that is used as the header, or 0 if there is none."""
+    may_list_things: bool = False
+    """Whether the rows could also be the things of a register."""
 
 
 def draft_mapping(
@@ -140,7 +143,15 @@ def draft_mapping(
         states_sensor=not key.roles.sensor_columns and bool(find_sensor_name_above_table(sheet)),
         value_columns=value_columns,
         header_line=0 if header_index is None else header_index + 1,
+        may_list_things=key.times is None or has_id_for_each_row(sheet) or _do_names_tell_rows_apart(sheet, key.roles),
     )
+
+
+def _do_names_tell_rows_apart(sheet: CsvSample, roles: ColumnRoles) -> bool:
+    """Return whether most rows differ in more than their times and values. The readings of a sensor do not."""
+    indexes = (*roles.sensor_columns, *roles.unused_columns)
+    names = {tuple(row[index] for index in indexes) for row in sheet.all_rows}
+    return 2 * len(names) > len(sheet.all_rows)
 
 
 def _draft_home_assistant_export(

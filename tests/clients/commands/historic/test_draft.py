@@ -16,6 +16,7 @@ from triplewire.clients import SparqlClient, cli
 READINGS = "time,place_of_it,temp,rh\n2024-07-01 12:00,lab,21.5,40\n2024-07-01 13:00,lab,22.5,41\n"
 STATED = "Site: North\nUTC offset: +01:00\n\ntime,temp,note\n2024-07-01 12:00,21.5,\n2024-07-01 13:00,22.5,\n"
 REGISTER = "station_id,name,installed,docks\n007,Harbour,2020-05-04 10:30,30\n008,Park,2021-06-14 11:00,18\n"
+SURVEY = "Gebaeude,time,area\nNord,2024-07-01 12:00,21.5\nSued,2024-07-02 13:00,22.5\n"
 END_OF_INPUT = "\x04"
 
 
@@ -104,15 +105,19 @@ def test_file_without_guessed_values_needs_a_choice(capsys):
     assert summarize(draft_on_terminal(["", "", "", "entries"]))[2] == ["entries"]
 
 
-@pytest.mark.parametrize(("content", "other_kind"), [(READINGS, "--as register"), (REGISTER, "--as readings")])
+@pytest.mark.parametrize(("content", "other_kind"), [(SURVEY, "--as register"), (REGISTER, "--as readings")])
 def test_guessed_kind_names_the_option_for_the_other(content, other_kind, capsys):
     Path("lab.csv").write_text(content)
     assert cli.run(["import", "draft", "lab.csv"]) == 0
     assert other_kind in capsys.readouterr().err
 
 
-def test_chosen_sensor_and_value_leave_no_doubt_about_the_kind(capsys):
-    assert cli.run(["import", "draft", "lab.csv", "--sensor-column", "place_of_it", "--column", "temp"]) == 0
+@pytest.mark.parametrize(
+    ("content", "options"), [(READINGS, ()), (SURVEY, ("--sensor-column", "Gebaeude", "--column", "area"))]
+)
+def test_repeated_sensor_or_chosen_columns_leave_no_doubt_about_the_kind(content, options, capsys):
+    Path("lab.csv").write_text(content)
+    assert cli.run(["import", "draft", "lab.csv", *options]) == 0
     assert "--as register" not in capsys.readouterr().err
 
 
@@ -219,6 +224,24 @@ def test_saved_draft_reports_a_conflict_beyond_the_dry_run(monkeypatch, capsys):
     assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 0
     assert Path("m.toml").read_text().startswith("# FAILED")
     assert capsys.readouterr().err.count("WARNING") == 1
+
+
+def test_backfill_in_two_units_needs_a_confirmation_on_a_terminal(site, site_broker):
+    rows = "sensor.old,1500,2024-07-01T12:00Z\nsensor.new,1.6,2024-07-01T13:00Z\n"
+    Path("meters.csv").write_text(f"entity_id,state,last_changed\n{rows}")
+    Path("m.toml").write_text("""
+        base = "http://example.org/"
+        source = { path = "meters.csv" }
+        time = { column = "last_changed" }
+        entities.column = "entity_id"
+        entities.value = "state"
+        entities.names."sensor.old" = { sensor = "old", property = "energy", unit = "Wh" }
+        entities.names."sensor.new" = { sensor = "new", property = "energy", unit = "kWh" }""")
+    arguments = ["--mapping", "m.toml", "--no-spark", "--history", "readings", "--url", site_broker.http]
+    assert run_on_terminal(arguments, [""]) == 1
+    assert not site.client.points("readings")
+    assert run_on_terminal([*arguments, "--force"], []) == 0
+    assert len(site.client.points("readings")) == 2
 
 
 def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewhere(empty_broker, capsys):
