@@ -71,7 +71,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: 4359a07ed42187d7ce5ec17ebf1c214201617a91 # 0.8.0
+          ref: 0a8e8d0e37376648e2561b8aa6f44d54fd2566d7 # 0.9.0
           path: release
       - name: Install the last release
         working-directory: release
