@@ -9,6 +9,7 @@ import json
 import re
 import time
 from collections import Counter
+from datetime import UTC, datetime
 from pathlib import Path
 
 import jwt
@@ -327,7 +328,11 @@ def test_alarms_and_summaries_remain_and_follow_new_readings(stored):
 @with_stored("interrupted")
 def test_pending_alarm_and_daily_totals_remain_and_an_upload_continues(stored):
     tank = "http://example.org/sensor/tank"
-    with serve("--config", "broker.toml", "--set", "alarms.too_warm.for=1d") as broker:
+    # The delay must have passed since the stored reading of March 2025, but not since the release noticed that
+    # reading, which was in 2027 or later. Otherwise the broker's clock raises the alarm before the next reading does.
+    now = datetime.now(UTC)
+    delay = now - datetime(2026, 1, 1, tzinfo=UTC)
+    with serve("--config", "broker.toml", "--set", f"alarms.too_warm.for={delay.days}d") as broker:
         client = Client(broker.http)
         stored.check("monthly aggregates", client.read_csv_points("readings", every="P1M"))
 
@@ -339,7 +344,7 @@ def test_pending_alarm_and_daily_totals_remain_and_an_upload_continues(stored):
         assert 0 < len(applied_points) < len(points) == UPLOAD_SIZE
         stored.check("points of the upload", points)
 
-        client.post("/inputs/devices", json=[{"id": "Küche", "time": "2026-01-01T00:00:00Z", "t": 40}])
+        client.post("/inputs/devices", json=[{"id": "Küche", "time": now.isoformat(), "t": 40}])
         wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
         rows = client.select("SELECT * { [] tw:since ?since ; ?p ?o FILTER(?p IN (tw:about, tw:value, tw:unit)) }")
         stored.check("alarms", sorted(f"{row['since']['value']} {row['o']['value']}" for row in rows))
