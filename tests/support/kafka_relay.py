@@ -24,11 +24,13 @@ class KafkaRelay:
     Attributes:
         max_produce_bytes: Larger requests with records are lost, and never get a response. None loses no request.
         loading_count: The number of further requests for a group's offsets that find the coordinator still loading.
+        is_down: Whether each request ends its connection, and gets no response.
     """
 
     def __init__(self, folder, overrides=""):
         self.max_produce_bytes = None
         self.loading_count = 0
+        self.is_down = False
         self._kafka_port = free_port()
         relay = self
 
@@ -61,7 +63,7 @@ class KafkaRelay:
             client.makefile("rb") as requests,
             server.makefile("rb") as responses,
         ):
-            while request := _read_frame(requests):
+            while (request := _read_frame(requests)) and not self.is_down:
                 api_key, version, correlation_id = struct.unpack_from(">hhi", request)
                 if api_key == _PRODUCE and self.max_produce_bytes is not None and len(request) > self.max_produce_bytes:
                     requests.read()  # until the client gives up

@@ -9,11 +9,14 @@ import tomllib
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from types import SimpleNamespace
+from uuid import uuid4
 
 import pytest
 from paho.mqtt import publish
 from support.cutting_proxy import CuttingProxy
 from support.guide import read_blocks
+from support.kafka_relay import KafkaRelay
+from support.kafka_topics import create_topic, produce
 from support.waiting import until
 from support.webhooks import WebhookServer
 
@@ -33,13 +36,88 @@ DELAY_S = 30
 STOP_S = 1000
 
 
-def build_settings(urls, pager, data, batch):
+class MqttFeed:
+    """The topics of one quantity on Mosquitto, and a proxy between that server and the input."""
+
+    def __init__(self, quantity, mosquitto, proxy):
+        self.quantity = quantity
+        self.settings = {"url": f"{proxy.url.replace('http', 'mqtt')}/{quantity}/+"}
+        self._port = mosquitto.port
+        self._proxy = proxy
+
+    def send(self, messages):
+        publish.multiple([(f"{self.quantity}/{room}", text, 1) for room, _, text in messages], "127.0.0.1", self._port)
+
+    def cut(self):
+        self._proxy.is_flowing.clear()
+        self._proxy.cut()
+
+    def restore(self):
+        self._proxy.is_flowing.set()
+
+
+class KafkaFeed:
+    """A topic with two partitions for one quantity, which the input reads through a relay."""
+
+    def __init__(self, quantity, relay):
+        self.quantity = quantity
+        self._topic = f"{quantity}-{uuid4().hex}"
+        self.settings = {"url": f"kafka://{relay.address}/{self._topic}", "timeout_s": 3}
+        self._relay = relay
+        create_topic(relay.kafka, self._topic, partitions=2)
+
+    def send(self, messages):
+        records = [
+            {"value": text.encode(), "partition": ROOMS.index(room) % 2, "timestamp_ms": int(at.timestamp() * 1000)}
+            for room, at, text in messages
+        ]
+        produce(self._relay.kafka, self._topic, records)
+
+    def cut(self):
+        self._relay.is_down = True
+
+    def restore(self):
+        self._relay.is_down = False
+
+
+@pytest.fixture(scope="module")
+def relay(tmp_path_factory):
+    running = KafkaRelay(tmp_path_factory.mktemp("kafka"))
+    yield running
+    running.close()
+
+
+@pytest.fixture
+async def feeds(request, mosquitto):
+    """A feed for each quantity, on the servers that the parameter names."""
+    async with contextlib.AsyncExitStack() as stack:
+        feeds = []
+        for quantity, server in zip(QUANTITIES, request.param.split("+"), strict=True):
+            if server == "kafka":
+                feeds.append(await asyncio.to_thread(KafkaFeed, quantity, request.getfixturevalue("relay")))
+            else:
+                proxy = await stack.enter_async_context(CuttingProxy(lambda _: mosquitto.port))
+                feeds.append(MqttFeed(quantity, mosquitto, proxy))
+            stack.callback(feeds[-1].restore)
+        yield feeds
+
+
+with_feeds = pytest.mark.parametrize(
+    "feeds",
+    [
+        "mqtt+mqtt",
+        *(pytest.param(servers, marks=pytest.mark.slow) for servers in ("kafka+kafka", "kafka+mqtt", "mqtt+kafka")),
+    ],
+    indirect=True,
+)
+
+
+def build_settings(feeds, pager, data, batch):
     blocks = [block.text for block in read_blocks("use/rooms.md") if block.title == "broker.toml"]
     guide = tomllib.loads("\n".join(blocks))
     inputs = {
-        quantity: {"url": f"{url}/{quantity}/+", "sensor": "$topic.2", "time": "time", "batch": batch}
-        | {"values": {quantity: "on"}}
-        for quantity, url in zip(QUANTITIES, urls, strict=True)
+        feed.quantity: feed.settings | {"sensor": "id", "time": "time", "values": {feed.quantity: "on"}, "batch": batch}
+        for feed in feeds
     }
     sections = {
         "store": {"data": str(data)},
@@ -64,16 +142,15 @@ async def serve(config, clock):
         yield brokers[0]
 
 
-def send(port, start, readings):
-    messages = [
-        (
-            f"{quantity}/{room}-{quantity}",
-            json.dumps({"on": is_on, "time": (start + timedelta(seconds=second)).isoformat()}),
-            1,
-        )
-        for second, room, quantity, is_on in readings
-    ]
-    publish.multiple(messages, "127.0.0.1", port)
+async def send(feeds, start, readings):
+    for feed in feeds:
+        messages = []
+        for second, room, quantity, is_on in readings:
+            if quantity == feed.quantity:
+                at = start + timedelta(seconds=second)
+                text = json.dumps({"id": f"{room}-{quantity}", "on": is_on, "time": at.isoformat()})
+                messages.append((room, at, text))
+        await asyncio.to_thread(feed.send, messages)
 
 
 def list_expected_pages(readings):
@@ -105,11 +182,11 @@ def read_report(broker):
     return broker.applier.parts[-1].status().report["inputs"]
 
 
-async def switch_everything_off(broker, mosquitto, start):
+async def switch_everything_off(broker, feeds, start):
     register = " ".join(f"sensor:{room}-{quantity} ex:in ex:{room} ." for room, quantity in DEVICES)
     await broker.engine.scheduler.submit(Update(f"INSERT DATA {{ {register} }}"))
-    await until(lambda: mosquitto.log.read_text().count("SUBACK") == 2)
-    send(mosquitto.port, start, [(0, *device, False) for device in DEVICES])
+    await until(lambda: all(each["caught_up"] for each in read_report(broker)["of"].values()))
+    await send(feeds, start, [(0, *device, False) for device in DEVICES])
     await until(lambda: read_report(broker)["taken"] == len(DEVICES))
 
 
@@ -128,44 +205,43 @@ def pager():
     server.stop()
 
 
+@with_feeds
 @pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
-async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(mosquitto, pager, tmp_path, seed, batch):
+async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(feeds, pager, tmp_path, seed, batch):
     readings = generate_readings(seed)
-    config = build_settings([f"mqtt://127.0.0.1:{mosquitto.port}"] * 2, pager, tmp_path / "data", batch)
+    config = build_settings(feeds, pager, tmp_path / "data", batch)
     start = datetime.now(UTC) - timedelta(seconds=STOP_S)
     async with serve(config, SimpleNamespace(age_s=STOP_S)) as broker:
-        await switch_everything_off(broker, mosquitto, start)
-    send(mosquitto.port, start, readings)
+        await switch_everything_off(broker, feeds, start)
+    await send(feeds, start, readings)
     async with serve(config, SimpleNamespace(age_s=0)) as broker:
         await until(lambda: read_report(broker)["taken"] == len(readings))
         await assert_pages(pager, readings)
 
 
+@with_feeds
 @pytest.mark.parametrize("batch", [1, 50])
-async def test_input_that_reconnects_first_waits_for_the_other(mosquitto, pager, tmp_path, monkeypatch, batch):
+async def test_input_that_reconnects_first_waits_for_the_other(feeds, pager, tmp_path, monkeypatch, batch):
     monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 3600)
     readings = generate_readings(seed=2 + batch)
     start = datetime.now(UTC) - timedelta(seconds=STOP_S)
     clock = SimpleNamespace(age_s=STOP_S)
-    async with CuttingProxy(lambda _: mosquitto.port) as first, CuttingProxy(lambda _: mosquitto.port) as second:
-        urls = [proxy.url.replace("http", "mqtt") for proxy in (first, second)]
-        async with serve(build_settings(urls, pager, tmp_path / "data", batch), clock) as broker:
-            await switch_everything_off(broker, mosquitto, start)
-            await until(lambda: all(each["caught_up"] for each in read_report(broker)["of"].values()))
-            outages = []
-            monkeypatch.setattr(backlog_merge, "_Outage", partial(record_outage, outages, backlog_merge._Outage))
-            for proxy in (first, second):
-                proxy.is_flowing.clear()
-                proxy.cut()
-            await until(lambda: len(outages) == 2)
-            clock.age_s = 0
-            send(mosquitto.port, start, readings)
+    first, second = feeds
+    async with serve(build_settings(feeds, pager, tmp_path / "data", batch), clock) as broker:
+        await switch_everything_off(broker, feeds, start)
+        outages = []
+        monkeypatch.setattr(backlog_merge, "_Outage", partial(record_outage, outages, backlog_merge._Outage))
+        first.cut()
+        second.cut()
+        await until(lambda: len(outages) == 2)
+        clock.age_s = 0
+        await send(feeds, start, readings)
 
-            first.is_flowing.set()
-            await until(lambda: any(outage.ended_at for outage in outages))
-            second.is_flowing.set()
-            await until(lambda: read_report(broker)["taken"] == len(DEVICES) + len(readings))
-            await assert_pages(pager, readings)
+        first.restore()
+        await until(lambda: any(outage.ended_at for outage in outages))
+        second.restore()
+        await until(lambda: read_report(broker)["taken"] == len(DEVICES) + len(readings))
+        await assert_pages(pager, readings)
 
 
 def record_outage(outages, create, **fields):
