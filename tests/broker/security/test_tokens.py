@@ -8,7 +8,7 @@ import jwt
 import pytest
 from joserfc import jwt as other
 from joserfc.jwk import KeySet
-from jwt import PyJWK
+from jwt import PyJWKSet
 from support.authorities import AUDIENCE, ISSUER, SecurityHarness
 
 from triplewire.broker.errors import Unauthorized
@@ -47,11 +47,12 @@ def test_token_has_the_header_and_claims_of_rfc_9068(world):
 def test_pyjwt_verifies_the_token_with_the_published_key(world):
     world.clock.now = time.time()
     token = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60).token
-    (jwk,) = world.keys.jwks()["keys"]
+    # The jump from the fixed test clock to today can rotate the key, so the set may have two.
+    key = PyJWKSet.from_dict(world.keys.jwks())[jwt.get_unverified_header(token)["kid"]]
     claims = jwt.decode(
         token,
-        PyJWK(jwk),
-        algorithms=[jwk["alg"]],
+        key,
+        algorithms=[world.config.algorithm],
         audience=AUDIENCE,
         issuer=ISSUER,
         options={"require": ["jti"]},
