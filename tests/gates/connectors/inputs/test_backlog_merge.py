@@ -36,8 +36,8 @@ DELAY_S = 30
 STOP_S = 1000
 
 
-class MqttFeed:
-    """The topics of one quantity on Mosquitto, and a proxy between that server and the input."""
+class MqttPublisher:
+    """A publisher of one quantity to Mosquitto, which the input reads through a proxy."""
 
     def __init__(self, quantity, mosquitto, proxy):
         self.quantity = quantity
@@ -48,16 +48,16 @@ class MqttFeed:
     def send(self, messages):
         publish.multiple([(f"{self.quantity}/{room}", text, 1) for room, _, text in messages], "127.0.0.1", self._port)
 
-    def cut(self):
+    def cut_input(self):
         self._proxy.is_flowing.clear()
         self._proxy.cut()
 
-    def restore(self):
+    def restore_input(self):
         self._proxy.is_flowing.set()
 
 
-class KafkaFeed:
-    """A topic with two partitions for one quantity, which the input reads through a relay."""
+class KafkaPublisher:
+    """A publisher of one quantity to a topic with two partitions, which the input reads through a relay."""
 
     def __init__(self, quantity, relay):
         self.quantity = quantity
@@ -73,10 +73,10 @@ class KafkaFeed:
         ]
         produce(self._relay.kafka, self._topic, records)
 
-    def cut(self):
+    def cut_input(self):
         self._relay.is_down = True
 
-    def restore(self):
+    def restore_input(self):
         self._relay.is_down = False
 
 
@@ -88,22 +88,22 @@ def relay(tmp_path_factory):
 
 
 @pytest.fixture
-async def feeds(request, mosquitto):
-    """A feed for each quantity, on the servers that the parameter names."""
+async def publishers(request, mosquitto):
+    """A publisher for each quantity, on the servers that the parameter names."""
     async with contextlib.AsyncExitStack() as stack:
-        feeds = []
+        publishers = []
         for quantity, server in zip(QUANTITIES, request.param.split("+"), strict=True):
             if server == "kafka":
-                feeds.append(await asyncio.to_thread(KafkaFeed, quantity, request.getfixturevalue("relay")))
+                publishers.append(await asyncio.to_thread(KafkaPublisher, quantity, request.getfixturevalue("relay")))
             else:
                 proxy = await stack.enter_async_context(CuttingProxy(lambda _: mosquitto.port))
-                feeds.append(MqttFeed(quantity, mosquitto, proxy))
-            stack.callback(feeds[-1].restore)
-        yield feeds
+                publishers.append(MqttPublisher(quantity, mosquitto, proxy))
+            stack.callback(publishers[-1].restore_input)
+        yield publishers
 
 
-with_feeds = pytest.mark.parametrize(
-    "feeds",
+with_publishers = pytest.mark.parametrize(
+    "publishers",
     [
         "mqtt+mqtt",
         *(pytest.param(servers, marks=pytest.mark.slow) for servers in ("kafka+kafka", "kafka+mqtt", "mqtt+kafka")),
@@ -112,13 +112,11 @@ with_feeds = pytest.mark.parametrize(
 )
 
 
-def build_settings(feeds, pager, data, batch):
+def build_settings(publishers, pager, data, batch):
     blocks = [block.text for block in read_blocks("use/rooms.md") if block.title == "broker.toml"]
     guide = tomllib.loads("\n".join(blocks))
-    inputs = {
-        feed.quantity: feed.settings | {"sensor": "id", "time": "time", "values": {feed.quantity: "on"}, "batch": batch}
-        for feed in feeds
-    }
+    common = {"sensor": "id", "time": "time", "batch": batch}
+    inputs = {each.quantity: each.settings | common | {"values": {each.quantity: "on"}} for each in publishers}
     sections = {
         "store": {"data": str(data)},
         "scheduler": {"reader_isolation": "thread"},
@@ -142,15 +140,15 @@ async def serve(config, clock):
         yield brokers[0]
 
 
-async def send(feeds, start, readings):
-    for feed in feeds:
+async def send(publishers, start, readings):
+    for publisher in publishers:
         messages = []
         for second, room, quantity, is_on in readings:
-            if quantity == feed.quantity:
+            if quantity == publisher.quantity:
                 at = start + timedelta(seconds=second)
                 text = json.dumps({"id": f"{room}-{quantity}", "on": is_on, "time": at.isoformat()})
                 messages.append((room, at, text))
-        await asyncio.to_thread(feed.send, messages)
+        await asyncio.to_thread(publisher.send, messages)
 
 
 def list_expected_pages(readings):
@@ -182,11 +180,11 @@ def read_report(broker):
     return broker.applier.parts[-1].status().report["inputs"]
 
 
-async def switch_everything_off(broker, feeds, start):
+async def switch_everything_off(broker, publishers, start):
     register = " ".join(f"sensor:{room}-{quantity} ex:in ex:{room} ." for room, quantity in DEVICES)
     await broker.engine.scheduler.submit(Update(f"INSERT DATA {{ {register} }}"))
     await until(lambda: all(each["caught_up"] for each in read_report(broker)["of"].values()))
-    await send(feeds, start, [(0, *device, False) for device in DEVICES])
+    await send(publishers, start, [(0, *device, False) for device in DEVICES])
     await until(lambda: read_report(broker)["taken"] == len(DEVICES))
 
 
@@ -205,41 +203,41 @@ def pager():
     server.stop()
 
 
-@with_feeds
+@with_publishers
 @pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
-async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(feeds, pager, tmp_path, seed, batch):
+async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publishers, pager, tmp_path, seed, batch):
     readings = generate_readings(seed)
-    config = build_settings(feeds, pager, tmp_path / "data", batch)
+    config = build_settings(publishers, pager, tmp_path / "data", batch)
     start = datetime.now(UTC) - timedelta(seconds=STOP_S)
     async with serve(config, SimpleNamespace(age_s=STOP_S)) as broker:
-        await switch_everything_off(broker, feeds, start)
-    await send(feeds, start, readings)
+        await switch_everything_off(broker, publishers, start)
+    await send(publishers, start, readings)
     async with serve(config, SimpleNamespace(age_s=0)) as broker:
         await until(lambda: read_report(broker)["taken"] == len(readings))
         await assert_pages(pager, readings)
 
 
-@with_feeds
+@with_publishers
 @pytest.mark.parametrize("batch", [1, 50])
-async def test_input_that_reconnects_first_waits_for_the_other(feeds, pager, tmp_path, monkeypatch, batch):
+async def test_input_that_reconnects_first_waits_for_the_other(publishers, pager, tmp_path, monkeypatch, batch):
     monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 3600)
     readings = generate_readings(seed=2 + batch)
     start = datetime.now(UTC) - timedelta(seconds=STOP_S)
     clock = SimpleNamespace(age_s=STOP_S)
-    first, second = feeds
-    async with serve(build_settings(feeds, pager, tmp_path / "data", batch), clock) as broker:
-        await switch_everything_off(broker, feeds, start)
+    first, second = publishers
+    async with serve(build_settings(publishers, pager, tmp_path / "data", batch), clock) as broker:
+        await switch_everything_off(broker, publishers, start)
         outages = []
         monkeypatch.setattr(backlog_merge, "_Outage", partial(record_outage, outages, backlog_merge._Outage))
-        first.cut()
-        second.cut()
+        first.cut_input()
+        second.cut_input()
         await until(lambda: len(outages) == 2)
         clock.age_s = 0
-        await send(feeds, start, readings)
+        await send(publishers, start, readings)
 
-        first.restore()
+        first.restore_input()
         await until(lambda: any(outage.ended_at for outage in outages))
-        second.restore()
+        second.restore_input()
         await until(lambda: read_report(broker)["taken"] == len(DEVICES) + len(readings))
         await assert_pages(pager, readings)
 
