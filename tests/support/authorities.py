@@ -47,8 +47,8 @@ class FakeRevocations:
 class SecurityHarness:
     """Security components of a broker, without the broker."""
 
-    def __init__(self, directory: Path, algorithm: str = "ES256", provider=None, **settings):
-        self.clock = ManualEpochClock()
+    def __init__(self, directory: Path, algorithm: str = "ES256", provider=None, *, clock=None, **settings):
+        self.clock = clock or ManualEpochClock()
         self.config = SecurityConfig(algorithm=algorithm, **settings)
         self.keys = SigningKeyStore(directory, self.config, self.clock)
         self.tokens = TokenIssuer(self.keys, ISSUER, AUDIENCE, self.clock)

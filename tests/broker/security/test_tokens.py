@@ -8,8 +8,8 @@ import jwt
 import pytest
 from joserfc import jwt as other
 from joserfc.jwk import KeySet
-from jwt import PyJWKSet
-from support.authorities import AUDIENCE, ISSUER, SecurityHarness
+from jwt import PyJWK
+from support.authorities import AUDIENCE, ISSUER, ManualEpochClock, SecurityHarness
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
@@ -44,15 +44,15 @@ def test_token_has_the_header_and_claims_of_rfc_9068(world):
     assert (claims["sub"], claims["aud"], claims["scope"]) == ("a-client", AUDIENCE, "query update")
 
 
-def test_pyjwt_verifies_the_token_with_the_published_key(world):
-    world.clock.now = time.time()
+@pytest.mark.parametrize("algorithm", ["ES256", "RS256"])
+def test_pyjwt_verifies_the_token_with_the_published_key(tmp_path, algorithm):
+    world = SecurityHarness(tmp_path, algorithm, clock=ManualEpochClock(time.time()))  # PyJWT reads the real clock
     token = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60).token
-    # The jump from the fixed test clock to today can rotate the key, so the set may have two.
-    key = PyJWKSet.from_dict(world.keys.jwks())[jwt.get_unverified_header(token)["kid"]]
+    (jwk,) = world.keys.jwks()["keys"]
     claims = jwt.decode(
         token,
-        key,
-        algorithms=[world.config.algorithm],
+        PyJWK(jwk),
+        algorithms=[jwk["alg"]],
         audience=AUDIENCE,
         issuer=ISSUER,
         options={"require": ["jti"]},
