@@ -105,6 +105,16 @@ def kafka(tmp_path_factory):
     running.kill()
 
 
+@pytest.fixture(scope="module")
+def kafka_relay(tmp_path_factory):
+    """Kafka server behind a relay, which the tests of a module share."""
+    from support.kafka_relay import KafkaRelay
+
+    running = KafkaRelay(tmp_path_factory.mktemp("kafka"))
+    yield running
+    running.close()
+
+
 @pytest.fixture
 def mosquitto_with(tmp_path):
     """Function that starts an MQTT broker with additional configuration lines."""

@@ -6,28 +6,20 @@ import secrets
 
 import pytest
 from support.following import following, rows, update
-from support.kafka_relay import KafkaRelay
 from support.sharing import send_update, wait_for_same_dataset
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
-@pytest.fixture(scope="module")
-def relay(tmp_path_factory):
-    running = KafkaRelay(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.close()
-
-
 @pytest.fixture
-def kafka(relay):
-    relay.max_produce_bytes = None
-    return relay.kafka
+def kafka(kafka_relay):
+    kafka_relay.max_produce_bytes = None
+    return kafka_relay.kafka
 
 
-def start_writer_behind_relay(sharing, relay):
-    sharing.configure(f"journal.kafka={relay.address}", "follow.timeout_s=5")
+def start_writer_behind_relay(sharing, kafka_relay):
+    sharing.configure(f"journal.kafka={kafka_relay.address}", "follow.timeout_s=5")
     writer = sharing.start()
     wait_until(lambda: following(writer)["snapshots"])
     return writer
@@ -40,12 +32,12 @@ def increment(broker, padding=""):
 
 
 @pytest.mark.parametrize("max_produce_bytes", [0, 5000], ids=["all commits fail", "takeovers succeed"])
-def test_writer_that_cannot_commit_lets_another_broker_write(sharing, relay, max_produce_bytes):
-    writer = start_writer_behind_relay(sharing, relay)
-    sharing.configure(f"journal.kafka={relay.kafka.address}")
+def test_writer_that_cannot_commit_lets_another_broker_write(sharing, kafka_relay, max_produce_bytes):
+    writer = start_writer_behind_relay(sharing, kafka_relay)
+    sharing.configure(f"journal.kafka={kafka_relay.kafka.address}")
     replica = sharing.start()
     assert sharing.writer() is writer
-    relay.max_produce_bytes = max_produce_bytes
+    kafka_relay.max_produce_bytes = max_produce_bytes
     padding = secrets.token_hex(20_000)
     wait_until(lambda: increment(replica, padding), 180)
     assert following(replica)["leader"] == replica.http
@@ -56,16 +48,16 @@ def test_writer_that_cannot_commit_lets_another_broker_write(sharing, relay, max
 
 
 @pytest.mark.parametrize("broker_count", [1, 2])
-def test_brokers_of_which_none_can_write_report_that_and_recover(sharing, relay, broker_count):
-    first = start_writer_behind_relay(sharing, relay)
+def test_brokers_of_which_none_can_write_report_that_and_recover(sharing, kafka_relay, broker_count):
+    first = start_writer_behind_relay(sharing, kafka_relay)
     sharing.start(broker_count - 1)
-    relay.max_produce_bytes = 0
+    kafka_relay.max_produce_bytes = 0
     assert not increment(first)
     for broker in sharing.brokers:
         wait_until(lambda broker=broker: "lets any other broker try" in broker.log)
     for broker in sharing.brokers:
         assert "updates" in sharing.health(broker)["problems"]
-    relay.max_produce_bytes = None
+    kafka_relay.max_produce_bytes = None
     wait_until(lambda: increment(first))
     wait_until(lambda: all(sharing.health(broker)["status"] == "ok" for broker in sharing.brokers))
     wait_for_same_dataset(sharing.brokers)

@@ -15,7 +15,6 @@ import pytest
 from paho.mqtt import publish
 from support.cutting_proxy import CuttingProxy
 from support.guide import read_blocks
-from support.kafka_relay import KafkaRelay
 from support.kafka_topics import create_topic, produce
 from support.waiting import until
 from support.webhooks import WebhookServer
@@ -80,13 +79,6 @@ class KafkaPublisher:
         self._relay.is_down = False
 
 
-@pytest.fixture(scope="module")
-def relay(tmp_path_factory):
-    running = KafkaRelay(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.close()
-
-
 @pytest.fixture
 async def publishers(request, mosquitto):
     """A publisher for each quantity, on the servers that the parameter names."""
@@ -94,7 +86,8 @@ async def publishers(request, mosquitto):
         publishers = []
         for quantity, server in zip(QUANTITIES, request.param.split("+"), strict=True):
             if server == "kafka":
-                publishers.append(await asyncio.to_thread(KafkaPublisher, quantity, request.getfixturevalue("relay")))
+                relay = request.getfixturevalue("kafka_relay")
+                publishers.append(await asyncio.to_thread(KafkaPublisher, quantity, relay))
             else:
                 proxy = await stack.enter_async_context(CuttingProxy(lambda _: mosquitto.port))
                 publishers.append(MqttPublisher(quantity, mosquitto, proxy))
