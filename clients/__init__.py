@@ -28,6 +28,7 @@ from triplewire.broker.errors import (
     ConnectionLost,
     HistoryIncomplete,
     OutboxFull,
+    ProfileError,
     UpdateUnconfirmed,
 )
 
@@ -39,7 +40,8 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.histories import History, Period
     from triplewire.clients.protocol.history_edits import Backfill, Deletion, HistoryEdit, Rename
     from triplewire.clients.protocol.identity import Identity
-    from triplewire.jsap.values import Iri
+    from triplewire.jsap.profile import Profile
+    from triplewire.jsap.values import Iri, Text
 
     from .aggregator import Aggregator, AsyncAggregator
     from .async_subscriber import AsyncSubscriber
@@ -92,6 +94,8 @@ __all__ = [
     "OutboxFull",
     "Period",
     "Producer",
+    "Profile",
+    "ProfileError",
     "QuadCounts",
     "Rename",
     "Row",
@@ -99,6 +103,7 @@ __all__ = [
     "SparqlClient",
     "Subscriber",
     "SubscriptionStatus",
+    "Text",
     "UpdateUnconfirmed",
     "connect",
     "solutions_of",
@@ -106,7 +111,8 @@ __all__ = [
 
 _LAZY_EXPORTS_BY_MODULE = {
     "triplewire.broker.model": ("QuadCounts",),
-    "triplewire.jsap.values": ("Iri",),
+    "triplewire.jsap.profile": ("Profile",),
+    "triplewire.jsap.values": ("Iri", "Text"),
     ".aggregator": ("Aggregator", "AsyncAggregator"),
     ".connections.asynchronous": ("AsyncConnection",),
     ".async_subscriber": ("AsyncSubscriber",),

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from os import PathLike
-from typing import Any
+from typing import Unpack
 
 from triplewire.broker.model import QuadCounts
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.jsap.profile import Profile
 
+from .callbacks import CallbackOptions
 from .consumer import AsyncConsumer, Consumer
 from .producer import AsyncProducer, Producer
 from .settings import ClientSettings
@@ -28,7 +29,8 @@ class Aggregator(Consumer):
         authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
         identity: The identity to get tokens for, if `authorization` is not given.
         by_name: Whether to run the update by its name, as for `Producer`.
-        **named: The `alias` and the callbacks, as for `Consumer`.
+        alias: A name for the subscription. The default is `query_id`.
+        **callbacks: Functions named like the methods of `Callbacks`.
 
     Raises:
         ProfileError: The profile is invalid.
@@ -44,9 +46,18 @@ class Aggregator(Consumer):
         authorization: Authorization | None = None,
         identity: str | None = None,
         by_name: bool = False,
-        **named: Any,
+        alias: str | None = None,
+        **callbacks: Unpack[CallbackOptions],
     ) -> None:
-        super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
+        super().__init__(
+            profile,
+            query_id,
+            settings=settings,
+            authorization=authorization,
+            identity=identity,
+            alias=alias,
+            **callbacks,
+        )
         self._update_producer = Producer(
             self._request_builder.profile, update_id, by_name=by_name, **self._client_options
         )
@@ -74,9 +85,18 @@ class AsyncAggregator(AsyncConsumer):
         authorization: Authorization | None = None,
         identity: str | None = None,
         by_name: bool = False,
-        **named: Any,
+        alias: str | None = None,
+        **callbacks: Unpack[CallbackOptions],
     ) -> None:
-        super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
+        super().__init__(
+            profile,
+            query_id,
+            settings=settings,
+            authorization=authorization,
+            identity=identity,
+            alias=alias,
+            **callbacks,
+        )
         self._update_producer = AsyncProducer(
             self._request_builder.profile, update_id, by_name=by_name, **self._client_options
         )

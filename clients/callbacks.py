@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias, TypedDict
+from typing import Any, TypeAlias, TypedDict, Unpack
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import BindingsDelta, Notification, Row
@@ -109,7 +109,7 @@ class Callbacks:
         TypeError: A keyword is not the name of a callback.
     """
 
-    def __init__(self, **given: Any) -> None:
+    def __init__(self, **given: Unpack[CallbackOptions]) -> None:
         unknown_names = given.keys() - CALLBACK_NAMES
         if unknown_names:
             raise TypeError(f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(CALLBACK_NAMES)}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from os import PathLike
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar, Unpack
 
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
@@ -12,7 +12,7 @@ from triplewire.jsap.profile import Profile
 
 from .application import JsapRequestBuilder
 from .async_subscriber import AsyncSubscriber
-from .callbacks import Callbacks
+from .callbacks import CallbackOptions, Callbacks
 from .live_query import LiveQuery
 from .settings import ClientSettings
 from .subscriber import Subscriber
@@ -32,7 +32,7 @@ class _ConsumerBase(Callbacks, Generic[SubscriberT]):
         settings: ClientSettings | None = None,
         authorization: Authorization | None = None,
         identity: str | None = None,
-        **callbacks: Any,
+        **callbacks: Unpack[CallbackOptions],
     ) -> None:
         super().__init__(**callbacks)
         self._request_builder = JsapRequestBuilder(profile)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
+from datetime import date, time, timedelta
+from enum import Enum
 from os import PathLike
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, SupportsFloat, TypeAlias, TypeVar
 
-from triplewire.broker.model import QuadCounts, Query
+from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.model import Notification, QuadCounts, Query, Term
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import QueryResults
@@ -15,13 +18,47 @@ from triplewire.jsap.profile import Profile
 from .application import JsapRequestBuilder
 from .async_subscriber import AsyncSubscriber
 from .callbacks import CALLBACK_NAMES, Callbacks
-from .live_query import LiveQuery
+from .live_query import LiveQuery, SubscriptionStatus
 from .settings import ClientSettings
+from .solutions import Solution
 from .sparql import AsyncSparqlClient, SparqlClient
 from .subscriber import Subscriber
 
 SparqlClientT = TypeVar("SparqlClientT", SparqlClient, AsyncSparqlClient)
 SubscriberT = TypeVar("SubscriberT", Subscriber, AsyncSubscriber)
+ResultT_co = TypeVar("ResultT_co", covariant=True)
+
+# All that can be bound to a variable. It includes no function, so a misspelled callback does not pass as a value.
+_Value: TypeAlias = Term | Collection[object] | SupportsFloat | date | time | timedelta | Enum | None
+
+
+class _SubscribeMethod(Protocol[ResultT_co]):
+    """The type of `subscribe`. It repeats `CallbackOptions`, because mypy allows no other keywords beside `Unpack`."""
+
+    def __call__(
+        self,
+        query: str,
+        values: Mapping[str, object] | None = None,
+        /,
+        alias: str | None = None,
+        *,
+        on_first_results: Callable[[list[Solution]], object] = ...,
+        on_notification: Callable[[Notification], object] = ...,
+        on_added: Callable[[list[Solution]], object] = ...,
+        on_removed: Callable[[list[Solution]], object] = ...,
+        on_reordered: Callable[[None], object] = ...,
+        on_status_changed: Callable[[SubscriptionStatus], object] = ...,
+        on_error: Callable[[Exception], object] = ...,
+        on_unsubscribe: Callable[[str | None], object] = ...,
+        on_disconnect: Callable[[ConnectionLost], object] = ...,
+        on_reconnect: Callable[[None], object] = ...,
+        **bindings: _Value,
+    ) -> ResultT_co: ...
+
+
+def _with_typed_callbacks(method: Callable[..., ResultT_co]) -> _SubscribeMethod[ResultT_co]:
+    """Return `method` unchanged, with the signature that type checkers should see."""
+    return method
 
 
 class _GenericClientBase(Generic[SparqlClientT, SubscriberT]):
@@ -102,6 +139,7 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
         return self._sparql_client.update(request.operation, request.http_method, endpoint=request.url, retry=True)
 
+    @_with_typed_callbacks
     def subscribe(
         self,
         query: str,
@@ -167,6 +205,7 @@ class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber],
             request.operation, request.http_method, endpoint=request.url, retry=True
         )
 
+    @_with_typed_callbacks
     async def subscribe(
         self,
         query: str,

@@ -7,11 +7,14 @@ unbound variable is absent. Results are bags, so they become lists of solutions,
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
-from triplewire.broker.model import Bindings, Row, Term
+from pyoxigraph import BlankNode, Literal, NamedNode
 
-Solution: TypeAlias = Mapping[str, Term]
+from triplewire.broker.model import Bindings, Row
+
+# `Any` stands for `Triple`, which has no `value`. Otherwise type checkers would refuse every `row[name].value`.
+Solution: TypeAlias = Mapping[str, NamedNode | BlankNode | Literal | Any]
 
 
 def row_to_solution(variables: tuple[str, ...], row: Row) -> Solution:

@@ -49,7 +49,7 @@ NAMES_BY_SECTION = {
         "clients.Identity",
         "clients.Row",
         "clients.Iri",
-        "jsap.values.Text",
+        "clients.Text",
     ),
     "Query and subscribe": (
         "clients.SparqlClient",
@@ -73,6 +73,7 @@ NAMES_BY_SECTION = {
         "clients.HistoryEdit",
     ),
     "Application profiles": (
+        "clients.Profile",
         "clients.Producer",
         "clients.Consumer",
         "clients.Aggregator",
@@ -104,10 +105,13 @@ NAMES_BY_SECTION = {
         "clients.HistoryIncomplete",
         "clients.OutboxFull",
         "clients.UpdateUnconfirmed",
-        "broker.errors.ProfileError",
+        "clients.ProfileError",
     ),
 }
-_INTERNAL_METHODS = ("mark_superseded", "select_callbacks", "settle", "told", "whole")  # Only the library calls them.
+_INTERNAL_METHODS = (  # Only the library calls them.
+    *("mark_superseded", "select_callbacks", "settle", "told", "whole"),
+    *("query_endpoint", "update_endpoint", "query_url", "update_url", "subscribe_url"),
+)
 _MAX_SIGNATURE_LINE_CHARS = 100
 _INDENTED_EXAMPLE = re.compile(r"(?<=\n\n)((?: {4}.*\n*)+)")
 
@@ -153,14 +157,14 @@ def _render_name(path: str) -> Iterator[str]:
         signature = f"{name} = {definition.value}"
     elif constructor := members.get("__init__") or members.get("__new__"):
         signature = _format_signature(f"class {name}", _format_parameters(constructor))
-    elif "dataclass" in definition.labels or hasattr(value, "_fields"):
+    elif _has_public_fields(value, definition):
         fields = [members[field] for field in inspect.signature(value).parameters]
         signature = _format_signature(
             f"class {name}",
             [_format_variable(field.name, field.annotation, _get_field_default(field)) for field in fields],
         )
     else:
-        signature = _format_signature(f"class {name}", list(map(str, definition.bases)))
+        signature = _format_signature(f"class {name}", list(map(str, definition.bases))).removesuffix("()")
     yield f"### `{name}`"
     yield f"```python\nfrom {module} import {name}\n\n{signature}\n```"
     yield from _render_docstring(definition)
@@ -173,6 +177,13 @@ def _render_name(path: str) -> Iterator[str]:
         yield f"#### `{name}.{member.name}`"
         yield f"```python\n{signature}\n```"
         yield from _render_docstring(member)
+
+
+def _has_public_fields(class_: type, definition: Any) -> bool:
+    """Return whether a class is a dataclass or a named tuple that users can construct without private fields."""
+    if "dataclass" not in definition.labels and not hasattr(class_, "_fields"):
+        return False
+    return not any(name.startswith("_") for name in inspect.signature(class_).parameters)
 
 
 def _collect_members(class_: type) -> dict[str, Any]:
@@ -194,7 +205,8 @@ def _get_field_default(field: griffe.Attribute) -> object:
 
 
 def _format_function(function: griffe.Function) -> str:
-    decorators = "".join(f"@{decorator.value}\n" for decorator in function.decorators)
+    names = [str(decorator.value) for decorator in function.decorators]
+    decorators = "".join(f"@{name}\n" for name in names if not name.startswith("_"))
     keyword = "async def" if "async" in function.labels else "def"
     return decorators + _format_signature(
         f"{keyword} {function.name}", _format_parameters(function), f" -> {function.returns}"

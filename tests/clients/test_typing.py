@@ -1,64 +1,121 @@
-"""Tests that mypy can check programs that use the client library."""
+"""Tests that mypy and pyright can check programs that use the client library."""
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from support.book_blocks import parse_fenced_blocks
+from support.npm import install_npm_packages
+
+from triplewire.clients.callbacks import CALLBACK_NAMES
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTED_PROGRAMS = {"use/programs.md": "heater.py", "use/streams.md": "consume.py"}
-ASYNC_PROGRAM = """
-from triplewire.clients import connect
+TYPING_LINKS = ROOT / "build" / "typing"
+# The blocks of these pages are signatures and fragments, and no programs.
+SKIPPED_PAGES = ("reference/python.md", "use/spark.md")
+# A checker must report exactly the lines that end with `# wrong`.
+PROGRAM = """
+from datetime import datetime, timedelta
+from decimal import Decimal
 
-async def main() -> None:
+import numpy
+from pyoxigraph import NamedNode, Triple
+
+from triplewire.clients import Aggregator, AsyncAggregator, AsyncConsumer, AsyncGenericClient, Callbacks, Consumer
+from triplewire.clients import GenericClient, Profile, ProfileError, Solution, Subscriber, Text, connect
+from triplewire.jsap import UNDEF
+
+def show(rows: list[Solution]) -> None:
+    term = rows[0]["sensor"]
+    print(term.subject if isinstance(term, Triple) else term, rows[0]["sensor"].value)
+    print(rows[0]["sensor"].valeu)  # wrong
+
+def count(number: int) -> None: ...
+
+class Display(Consumer):
+    def on_added(self, rows: list[Solution]) -> None: ...
+
+async def main(profile: Profile, client: GenericClient, async_client: AsyncGenericClient) -> ProfileError | None:
     async with connect("building.jsap") as app:
         async for change in app.follow("ROOMS", key="room"):
             for old, new in change.modified:
                 if new.co2 > old.co2:
                     await app.update("RAISE_ALARM", room=new.room, at=change.time)
+    with connect("building.jsap", outbx="a") as blocking:  # wrong
+        blocking.follow("ROOMS", key=5)  # wrong
+        for each in blocking.follow("ROOMS"):
+            print(each.modifed)  # wrong
+    Aggregator(profile, "Q", "U", alias="a", on_added=show)
+    client.subscribe("Q", {}, "alias", on_added=show, a="a", b=1, c=Decimal(1), d=[1], e=None, f=Text("a", "en"))
+    client.subscribe("Q", a=datetime.now(), b=timedelta(), c=NamedNode("urn:a"), d=UNDEF, e=numpy.int64(1), f={1})
+    client.subscribe("Q").rowz  # wrong
+    (await async_client.subscribe("Q", a=1)).rows
 """
-ILL_TYPED_PROGRAM = """
-from triplewire.clients import connect
+CALLS = (
+    "Callbacks({})",
+    'Consumer(profile, "Q", {})',
+    'AsyncConsumer(profile, "Q", {})',
+    'Aggregator(profile, "Q", "U", {})',
+    'AsyncAggregator(profile, "Q", "U", {})',
+    'Subscriber().subscribe("Q", {})',
+    'client.subscribe("Q", {})',
+    'await async_client.subscribe("Q", {})',
+)
 
-with connect("building.jsap", outbx="a") as app:
-    for change in app.follow("ROOMS", key=5):
-        change.modifed
-"""
+
+def build_program():
+    lines = [PROGRAM]
+    for call in CALLS:
+        lines += [f"    {call.format(f'{name}=Callbacks().{name}')}" for name in sorted(CALLBACK_NAMES)]
+        lines += [f"    {call.format(wrong)}  # wrong" for wrong in ("on_add=show", "on_added=3", "on_added=count")]
+    return "\n".join([*lines, "    return None\n"])
+
+
+def write_documented_programs(folder):
+    for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md")):
+        if any(map(page.match, SKIPPED_PAGES)):
+            continue
+        for number, block in enumerate(parse_fenced_blocks(page.read_text(encoding="utf-8"))):
+            if block.language == "python" and "triplewire" in block.text:
+                name = re.sub(r"\W", "_", f"{page.parent.name}_{page.stem}_{number}")
+                (folder / f"{name}.py").write_text(block.text, encoding="utf-8")
 
 
 def run_mypy(folder):
-    """Run mypy in strict mode on the files of a folder, and return its output."""
+    """Run mypy in strict mode, except that it allows functions without annotations, and return its output."""
     command = [
-        sys.executable,
-        "-m",
-        "mypy",
-        "--strict",
-        "--config-file=",
-        "--explicit-package-bases",
-        *sorted(path.name for path in folder.glob("*.py")),
+        *(sys.executable, "-m", "mypy", "--config-file=", "--explicit-package-bases", "--follow-imports=silent"),
+        *("--strict", "--allow-untyped-defs", "--allow-incomplete-defs", "--allow-untyped-calls"),
+        "--disable-error-code=import-untyped",
+        *("--cache-dir", ROOT / ".mypy_cache" / "applications", "."),
     ]
-    environment = os.environ | {"MYPYPATH": str(ROOT / "build" / "typing")}
-    return subprocess.run(
-        [*command, "--cache-dir", str(ROOT / ".mypy_cache" / "applications")],
-        capture_output=True, text=True, env=environment, cwd=folder, check=False,
-    ).stdout  # fmt: skip
+    environment = os.environ | {"MYPYPATH": str(TYPING_LINKS)}
+    return subprocess.run(command, capture_output=True, text=True, env=environment, cwd=folder, check=False).stdout
+
+
+def run_pyright(folder):
+    (folder / "pyrightconfig.json").write_text(json.dumps({"extraPaths": [str(TYPING_LINKS)]}))
+    packages = install_npm_packages("pyright", Path(__file__).parent / "pyright")
+    command = [packages / "node_modules" / ".bin" / "pyright", "--pythonpath", sys.executable]
+    return subprocess.run(command, capture_output=True, text=True, cwd=folder, check=False).stdout
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.timeout(400)
-def test_mypy_accepts_documented_programs_and_rejects_misspellings(tmp_path):
-    for page, title in DOCUMENTED_PROGRAMS.items():
-        blocks = parse_fenced_blocks((ROOT / "docs" / page).read_text(encoding="utf-8"))
-        programs = {block.title: block.text for block in blocks}
-        (tmp_path / title).write_text(programs[title], encoding="utf-8")
-    (tmp_path / "asynchronous.py").write_text(ASYNC_PROGRAM)
-    (tmp_path / "wrong.py").write_text(ILL_TYPED_PROGRAM)
-    output = run_mypy(tmp_path)
-    assert "in 1 file (checked 4 source files)" in output, output
-    assert "wrong.py:" in output
-    assert all(name in output for name in ("outbx", '"key"', "modifed")), output
+@pytest.mark.parametrize("run_checker", [run_mypy, run_pyright])
+def test_checker_accepts_documented_programs_and_rejects_misspellings(tmp_path, run_checker):
+    write_documented_programs(tmp_path)
+    assert list(tmp_path.glob("use_sepa_*.py"))
+    program = build_program()
+    (tmp_path / "program.py").write_text(program)
+    output = run_checker(tmp_path)
+    errors = set(re.findall(r"(\w+\.py):(\d+)(?::\d+ -|:) error", output))
+    lines = enumerate(program.splitlines(), 1)
+    assert errors == {("program.py", str(number)) for number, line in lines if line.endswith("# wrong")}, output
