@@ -17,6 +17,7 @@ from triplewire.clients.protocol.flows import Method
 from triplewire.jsap.call_values import encode_call_values
 from triplewire.jsap.entries import Entry, read_query_or_update
 from triplewire.jsap.forced_bindings import check_variable_names
+from triplewire.jsap.iri_positions import convert_strings_to_iris
 from triplewire.jsap.join_updates import join_update_texts
 from triplewire.jsap.profile import Profile
 
@@ -50,8 +51,7 @@ class JsapRequestBuilder:
     """A builder of requests, settings and token sources from an application profile.
 
     An operation is given by its name in the profile, or as SPARQL text, which gets the profile's prefixes and
-    URLs. Values replace the forced bindings. In SPARQL text, a string becomes a literal, and an IRI must be a
-    `NamedNode`.
+    URLs. Values replace the forced bindings. A plain string becomes an IRI where a literal could never match.
     """
 
     def __init__(self, profile: Profile | str | PathLike[str]) -> None:
@@ -61,12 +61,14 @@ class JsapRequestBuilder:
         """Return the query `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_query(name, values)
         endpoint = profile.query_endpoint(name)
+        values = self._convert_strings(profile.queries[name], values)
         return OperationWithEndpoint(profile.query(name, values), endpoint.url, Method(endpoint.method))
 
     def build_update(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the update `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_update(name, values)
         endpoint = profile.update_endpoint(name)
+        values = self._convert_strings(profile.updates[name], values)
         return OperationWithEndpoint(profile.update(name, values), endpoint.url, Method(endpoint.method))
 
     def build_call(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
@@ -91,7 +93,9 @@ class JsapRequestBuilder:
         Raises `ProfileError` if the name is unknown, or a value is missing or invalid.
         """
         profile = self._profile_including_query(name, values)
-        return OperationWithEndpoint(profile.query(name, values), profile.subscribe_url(name))
+        url = profile.subscribe_url(name)
+        values = self._convert_strings(profile.queries[name], values)
+        return OperationWithEndpoint(profile.query(name, values), url)
 
     def resolve_client_options(
         self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
@@ -164,6 +168,9 @@ class JsapRequestBuilder:
             )
             return None
         return credentials
+
+    def _convert_strings(self, entry: Entry, values: VariableValues) -> VariableValues:
+        return convert_strings_to_iris(entry.sparql, entry.forced_bindings, values, self.profile.namespaces)
 
     def _profile_including_query(self, name: str, values: VariableValues) -> Profile:
         if name in self.profile.queries or not _is_sparql_text(name):

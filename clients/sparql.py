@@ -12,6 +12,7 @@ from pyoxigraph import Literal, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
+from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
@@ -30,6 +31,7 @@ from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.prefixes import fetch_prefixes
 from triplewire.clients.protocol.retried_updates import RetriedUpdateFlows
 from triplewire.jsap.forced_bindings import bind, check_variable_names
+from triplewire.jsap.iri_positions import convert_strings_to_iris
 from triplewire.jsap.terms import ForcedBinding
 
 from .history_editor import AsyncHistoryEditor, HistoryEditor
@@ -384,7 +386,8 @@ def as_update(update: str | Update, values: VariableValues | None = None) -> Upd
 
 def _bind_values_to_variables(sparql: str, values: VariableValues) -> str:
     check_variable_names(sparql, values)
-    return bind(sparql, {name: ForcedBinding() for name in values}, values, {})
+    bindings = dict.fromkeys(values, ForcedBinding())
+    return bind(sparql, bindings, convert_strings_to_iris(sparql, bindings, values, STANDARD_PREFIXES), {})
 
 
 def expect_bindings(results: QueryResults) -> Bindings:

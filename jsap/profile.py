@@ -51,7 +51,8 @@ from .json_members import (
 class Profile:
     """A JSON SPARQL Application Profile (JSAP): an application's named queries and updates and its broker's address.
 
-    A profile is immutable.
+    Create a profile with `load` or `of`, and pass it to a client. A profile is immutable. Unlike the clients, its
+    methods `query` and `update` give each string exactly the type that the profile declares.
 
     Attributes:
         host: The broker's host, unless a protocol or an entry overrides it.

@@ -60,7 +60,7 @@ def test_python_values_are_substituted_as_escaped_terms_and_unknown_variable_rai
     assert client.select("SELECT ?o { ?s <urn:p> ?o }", {"s": node}) == [{"o": Literal(TEXT_WITH_SPARQL_SYNTAX)}]
     assert client.rows("SELECT ?o { ?s <urn:q> ?o }", {"s": node}) == [{"o": 21.5}]
     assert client.ask("ASK { ?s <urn:p> ?o }", {"o": TEXT_WITH_SPARQL_SYNTAX})
-    assert not client.ask("ASK { ?s <urn:p> ?o }", {"s": "urn:a"})
+    assert client.ask("ASK { ?s <urn:p> ?o }", {"s": "urn:a"})
     assert len(client.construct("CONSTRUCT WHERE { ?s <urn:p> ?o }", {"s": node})) == 1
     with pytest.raises(ProfileError, match=r"sensr.*sensor"):
         client.update("DELETE WHERE { ?sensor ?p ?o }", values={"sensr": node})
