@@ -10,17 +10,30 @@ The module is a pytest plugin, so the fixture needs no import. `embedded_broker`
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Unpack
 
 # pytest imports this module in every run, so the client and the broker are imported only where they are used.
 if TYPE_CHECKING:
+    from triplewire.broker.config import Config
     from triplewire.clients.connections.asynchronous import ConnectionOptions
     from triplewire.clients.connections.blocking import connect
     from triplewire.clients.protocol.loop_thread import EventLoopThread
     from triplewire.jsap.profile import Profile
+
+_TEST_DEFAULTS: dict[str, object] = {
+    "http__port": 0,
+    "websocket__port": 0,
+    "stream__port": 0,
+    "store__data": "",
+    "scheduler__reader_isolation": "thread",
+}
+# The sections that say where a broker runs, and not what the application does.
+_SITE_SECTIONS = ("http", "websocket", "stream", "tls", "paths", "store", "journal", "follow", "relay", "tracing")
 
 
 class EmbeddedBroker:
@@ -54,14 +67,21 @@ class EmbeddedBroker:
 
 
 @contextmanager
-def embedded_broker(**settings: object) -> Iterator[EmbeddedBroker]:
+def embedded_broker(config: str | Path | None = None, **settings: object) -> Iterator[EmbeddedBroker]:
     """Run an empty broker for the duration of a `with` block.
 
     Args:
-        **settings: Settings of the broker, with `__` in place of the dot, such as `limits__update_s=1`.
+        config: The application's settings file. The broker ignores what would reach the real site: addresses,
+            directories, remote stores, replication, `security.enabled`, and the inputs, outputs and mirrors that have
+            a `url`. Its data is in a temporary directory.
+        **settings: Settings that override all of that, with `__` in place of the dot, such as `limits__update_s=1` or
+            `outputs__pager__url=mock_url`.
+
+    Raises:
+        ConfigError: The file cannot be read, or a setting is invalid.
     """
     loop_thread = _get_broker_loop_thread()
-    running = _run_broker(settings)
+    running = _run_broker(config, settings)
     broker = loop_thread.run(running.__aenter__())
     try:
         yield broker
@@ -78,19 +98,51 @@ def _get_broker_loop_thread() -> EventLoopThread:
 
 
 @asynccontextmanager
-async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBroker]:
-    from triplewire.broker import config
+async def _run_broker(file: str | Path | None, settings: dict[str, object]) -> AsyncIterator[EmbeddedBroker]:
+    from triplewire.broker.config import load_with_keywords
     from triplewire.broker.server import app
 
-    test_defaults = {
-        "http__port": 0,
-        "websocket__port": 0,
-        "stream__port": 0,
-        "store__data": "",
-        "scheduler__reader_isolation": "thread",
-    }
-    async with app.serve_broker(config.load_with_keywords(None, test_defaults | settings)) as broker:
-        yield EmbeddedBroker(f"http://{broker.addresses.http}")
+    with ExitStack() as stack:
+        if file is None:
+            config = load_with_keywords(None, _TEST_DEFAULTS | settings)
+        else:
+            data = stack.enter_context(TemporaryDirectory(prefix="triplewire-"))  # histories need a directory
+            given = {name: value for name, value in settings.items() if value is not None}
+            config = _load_isolated_config(Path(file), _TEST_DEFAULTS | {"store__data": data} | given)
+        async with app.serve_broker(config) as broker:
+            yield EmbeddedBroker(f"http://{broker.addresses.http}")
+
+
+def _load_isolated_config(path: Path, settings: dict[str, object]) -> Config:
+    """Load a settings file without the settings through which a test would read or change the real site."""
+    from triplewire.broker.config import Config, StreamConfig, load_with_keywords, read_settings
+
+    tables = {section: table for section, table in read_settings(path).items() if isinstance(table, dict)}
+    overrides: dict[str, object] = {"security__enabled": False, "security__directory": "", "security__cluster_key": ""}
+    for section in _SITE_SECTIONS:
+        defaults = getattr(Config(), section)
+        overrides |= {f"{section}__{key}": getattr(defaults, key, None) for key in tables.get(section, ())}
+    for section in ("inputs", "outputs"):
+        overrides |= {f"{section}__{name}__directory": "" for name in tables.get(section, ())}
+    for name, stream in tables.get("streams", {}).items():
+        overrides[f"streams__{name}__overlay"] = False
+        if isinstance(stream, dict) and stream.get("kind") == "relay":
+            overrides[f"streams__{name}__keep"] = True  # some mirrors are invalid without it beside a data directory
+    config = load_with_keywords(path, overrides | settings)
+
+    def is_local(section: str, name: str, url: str) -> bool:
+        return not url or f"{section}__{name}__url" in settings
+
+    # The inputs are removed only now, so that the prefixes and histories that they imply remain.
+    return replace(
+        config,
+        inputs={name: each for name, each in config.inputs.items() if is_local("inputs", name, each.url)},
+        outputs={name: each for name, each in config.outputs.items() if is_local("outputs", name, each.url)},
+        streams={
+            name: each if is_local("streams", name, each.url) else StreamConfig()
+            for name, each in config.streams.items()
+        },
+    )
 
 
 with suppress(ModuleNotFoundError):  # only the fixture needs pytest

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import json
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
 
+import httpx
 import pytest
+from support.waiting import wait_until
 
-from triplewire.clients import Subscriber
+from triplewire.broker.errors import ConfigError
+from triplewire.clients import BrokerRefused, Subscriber
 from triplewire.clients.testing import _embedded_broker_fixture, embedded_broker  # noqa: F401 - found as a plugin once installed
 
 pytest_plugins = ["pytester"]
@@ -60,4 +65,96 @@ def test_unknown_broker_setting_raises():
         pytest.raises(Exception, match=r"limits\.socket\b"),
         embedded_broker(limits__socket=5),
     ):
+        pass
+
+
+SITE_SETTINGS = """
+http = {{host = "127.0.0.1", port = {port}}}
+tls = {{certificate = "absent.pem", key = "absent.key", https_port = {port}}}
+paths = {{update = "/elsewhere"}}
+store = {{data = "{folder}/data", engine = "disk"}}
+security = {{enabled = true, directory = "{folder}/keys", permissions = "absent.toml"}}
+sparql.prefixes = {{own = "urn:own:"}}
+validation = {{shapes = ["shapes.ttl"], refuse = true}}
+updates.add = {{update = "INSERT DATA {{ ?d own:n ?n }}", types = {{d = "iri", n = "xsd:integer"}}}}
+history.numbers = {{query = "SELECT * {{ ?d own:n ?n }}", key = "d", value = "n"}}
+inputs.posts = {{receive = true, sensor = "id", values = ["t"], directory = "{folder}/posts"}}
+inputs.feed = {{url = "{url}/feed", sensor = "id", values = ["h"]}}
+outputs.pager = {{url = "{url}/pager", query = "SELECT * {{ ?d own:n ?n }}", secret = "absent.txt"}}
+outputs.log = {{url = "{url}/log", query = "SELECT * {{ ?d own:n ?n }}", directory = "{folder}/log"}}
+relay.trackers = ["{url}"]
+streams.shared.overlay = true
+streams.mirror = {{kind = "relay", url = "{url}/streams/events"}}
+"""
+SHAPES = """
+PREFIX sh: <http://www.w3.org/ns/shacl#>
+[] sh:targetSubjectsOf <urn:own:n> ; sh:path <urn:own:n> ; sh:maxCount 1 .
+"""
+
+
+@pytest.fixture
+def site():
+    """Run a server that stands for everything on the real site, and records the paths that are requested."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            server.paths.append(self.path)
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.send_response(204)
+            self.end_headers()
+
+        do_GET = do_POST  # noqa: N815
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.paths = []
+        server.url = f"http://127.0.0.1:{server.server_port}"
+        Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_settings_file_gives_the_application_but_does_not_reach_the_site(tmp_path, site):
+    path = tmp_path / "broker.toml"
+    path.write_text(SITE_SETTINGS.format(port=site.server_port, url=site.url, folder=tmp_path))
+    (tmp_path / "shapes.ttl").write_text(SHAPES)
+    for run in (1, 2):  # each run starts empty
+        with (
+            embedded_broker(path, outputs__log__url=f"{site.url}/mock", store__data=None) as broker,
+            broker.connect() as app,
+        ):
+            assert app.run("add", d="urn:d", n=run).added == 1
+            with pytest.raises(BrokerRefused):
+                app.run("add", d="urn:d", n=3)
+            httpx.post(f"{broker.url}/inputs/posts", json={"id": "a", "t": 1}).raise_for_status()
+            wait_until(lambda: [point.value for point in app.points("numbers")] == [run])  # noqa: B023
+            wait_until(lambda: site.paths)
+        assert set(site.paths) == {"/mock"}
+        site.paths.clear()
+    assert {file.name for file in tmp_path.iterdir()} == {"broker.toml", "shapes.ttl"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'store.query_endpoint = "{url}"',
+        'follow.url = "{url}"',
+        'journal.kafka = "127.0.0.1:{port}"',
+        'streams.copy = {{kind = "relay", url = "{url}/a", store_graph = "urn:g", store_mode = "copy"}}',
+    ],
+)
+def test_settings_file_does_not_connect_the_broker_to_a_real_dataset(tmp_path, site, text):
+    path = tmp_path / "broker.toml"
+    path.write_text(text.format(port=site.server_port, url=site.url))
+    with embedded_broker(config=str(path)) as broker, broker.connect() as app:
+        assert app.update("INSERT DATA { <urn:a> <urn:n> 1 }").added == 1
+    assert not site.paths
+
+
+@pytest.mark.parametrize("text", ["http.prot = 1", "tls = 1", "["])
+def test_invalid_settings_file_raises(tmp_path, text):
+    path = tmp_path / "broker.toml"
+    path.write_text(text)
+    with pytest.raises(ConfigError), embedded_broker(path):
         pass
