@@ -24,7 +24,7 @@ from triplewire.broker.errors import BrokerError, ConfigError, ShuttingDown
 from triplewire.broker.model import Query
 from triplewire.broker.model.lifecycle import Reason, Status
 from triplewire.broker.server.access.credentials import ReloadableCredentials
-from triplewire.broker.server.parts.section_digests import SectionChanges
+from triplewire.broker.server.parts.section_digests import SectionChanges, digest_file
 from triplewire.broker.values.graph_names import expand_graph_name
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -51,6 +51,7 @@ class SettingsReloader:
         self._file_contents = source.read_bytes()  # of the settings that are in force
         self._stream_queries = _load_stream_queries(applier.settings.config)
         self._start_config = applier.settings.config
+        self._credential_digests = _digest_credentials(self._start_config)  # as of the last applied reload
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
         self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
@@ -129,6 +130,7 @@ class SettingsReloader:
 
     async def _reload(self, report: ReloadReport, *, is_confirmed: bool) -> None:
         self._check_is_running()
+        credential_digests = _digest_credentials(self._start_config)
         if not report.is_dry_run:  # a mistake in the settings must not hold up a new certificate
             self._credentials.reload()
         settings, contents = await asyncio.to_thread(self._load_settings, report)
@@ -138,8 +140,10 @@ class SettingsReloader:
             report.deletions.append(f"{self._source.path} is empty or cut off, as while an editor saves it")
         with locate_invalid_setting(self._source.path, self._source.overrides):
             await self._applier.apply(Reason.RELOAD, settings, report, is_confirmed=is_confirmed)
+        report.changed += SectionChanges.between(self._credential_digests, credential_digests).changed
         if not report.is_dry_run:
             self._file_contents = contents
+            self._credential_digests = credential_digests
             if changes.affect("sparql"):  # the permissions may use a new prefix
                 self._credentials.reload()
 
@@ -162,6 +166,12 @@ class SettingsReloader:
         report.needs_restart += [name for name, query in queries.items() if query != self._stream_queries[name]]
         report.needs_restart += _list_settings_with_new_prefix(self._start_config, config.sparql.prefixes)
         return settings, contents
+
+
+def _digest_credentials(config: Config) -> dict[str, str]:
+    """Return a digest of the certificate and of the permissions, by the setting that names each file."""
+    permissions = config.security.permissions if config.security.enabled else ""
+    return {"tls.certificate": digest_file(config.tls.certificate), "security.permissions": digest_file(permissions)}
 
 
 def _list_settings_with_new_prefix(start_config: Config, prefixes: Mapping[str, str]) -> list[str]:

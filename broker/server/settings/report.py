@@ -18,7 +18,8 @@ class ReloadReport:
     """What one reload has done, or would have done.
 
     Attributes:
-        added, changed, removed: The full names of sections, such as `triggers.alarm`.
+        added, changed, removed: The full names of sections, such as `triggers.alarm`. `changed` can also have
+            `security.permissions` and `tls.certificate`, if the contents of those files have changed.
         resumed: The unchanged outputs that start again, after their receivers had stopped them.
         needs_restart: The settings whose new values are not in force.
         deletions: The changes that delete data or may store false data, and therefore need a confirmation.
@@ -40,7 +41,7 @@ class ReloadReport:
     def add_plan(self, sections: SectionChanges, changes: Iterable[Change]) -> None:
         """Enter what the parts intend to do."""
         self.added = sections.added
-        self.changed = sections.changed
+        self.changed = list(sections.changed)
         self.removed = sections.removed
         for change in changes:
             self.resumed += change.resumed

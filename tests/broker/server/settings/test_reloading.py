@@ -286,6 +286,24 @@ def test_owner_and_administrators_reload_and_a_reader_gets_the_new_report(tmp_pa
 
 
 @pytest.mark.slow
+@pytest.mark.promise
+def test_reload_names_changed_permissions_and_certificate_until_they_are_applied(tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+
+        def list_changed(*options):
+            result = CliRunner().invoke(reload, ["--data", str(secured.security_directory), *options])
+            assert result.exit_code == 0, result.output
+            return [name for name in ("security.permissions", "tls.certificate") if name in result.stdout]
+
+        assert list_changed() == []
+        secured.permissions.write_text(f'{PERMISSIONS}[clients.new]\nscopes = ["query"]\n')
+        assert list_changed("--dry-run") == list_changed() == ["security.permissions"]
+        assert list_changed() == []
+        secured.authority.certify()
+        assert list_changed() == ["tls.certificate"]
+
+
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_brokers_on_kafka_reload_in_turn_and_the_replica_takes_over(reloadable, kafka, shapes, tmp_path):
     def start(name):
