@@ -41,11 +41,12 @@ def accept_websocket(request: StreamRequest) -> tuple[bytes, StreamFormat]:
     Raises:
         MalformedRequest: The handshake is invalid (RFC 6455, 4.2.1), or no offered subprotocol is supported.
     """
+    # Before version 17, the `Request` of websockets has neither a method nor a version to check.
+    if request.method != "GET" or request.http_version != "1.1":
+        actual = f"{request.method} in HTTP/{request.http_version}"
+        raise MalformedRequest(f"invalid WebSocket handshake: expected GET in HTTP/1.1, got {actual}")
     protocol = ServerProtocol(select_subprotocol=_select_subprotocol, logger=_SILENCED_LOGGER)
-    headers = Headers(request.headers)
-    response = protocol.accept(
-        Request(request.path, headers, method=request.method, protocol=f"HTTP/{request.http_version}")
-    )
+    response = protocol.accept(Request(request.path, Headers(request.headers)))
     if protocol.handshake_exc is not None:
         raise MalformedRequest(f"invalid WebSocket handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
