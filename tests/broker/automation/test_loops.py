@@ -84,6 +84,7 @@ def test_loop_in_the_background_is_stopped():
         broker.update("INSERT DATA { :a :n 0 }")
         broker.finish_background_tasks()
         assert state(broker)["stopped"]
+        assert 3 <= state(broker)["runs"] <= 7
 
 
 @pytest.mark.quick_cases(1)

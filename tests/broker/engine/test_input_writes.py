@@ -23,10 +23,11 @@ from support.waiting import until
 from triplewire.broker.automation import rule_watch, runner
 from triplewire.broker.config import Config, InputConfig, build_section
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import MalformedRequest, StoreError, ValidationFailed
+from triplewire.broker.errors import Forbidden, MalformedRequest, StoreError, ValidationFailed
 from triplewire.broker.model import BatchCuts, Claim, ClockTick, Query, Splitting, SubscribeRequest, Update
 from triplewire.broker.readings import portions
 from triplewire.broker.readings.declared import DeclaredReadings
+from triplewire.broker.rights import Rights
 from triplewire.broker.store import planning
 from triplewire.broker.update import overlay, pieces
 from triplewire.broker.update.combined import build_element_update
@@ -403,6 +404,17 @@ async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatc
     expected = await apply_batches()
     monkeypatch.setattr(DeclaredReadings, "can_handle", lambda _: False)
     assert await apply_batches() == expected
+
+
+async def test_upload_that_exceeds_the_rights_of_its_sender_is_refused_before_its_first_portion():
+    append_only = Rights(writable_graphs=frozenset())
+    upload = build_series(2, 3) + build_series(4, sensor="b", start=30)
+    async with running_site(SHORT_FORM) as site:
+        await site.post(build_series(1, sensor="b"))
+        changes = await site.record_changes()
+        with pytest.raises(Forbidden):
+            await site.connectors.apply_post(Post("a", json.dumps(upload).encode(), append_only))
+        assert changes() == []
 
 
 async def test_upload_is_planned_once_and_its_replay_in_small_writes():
