@@ -339,7 +339,11 @@ class HttpConnection(HttpToolsProtocol):
         self._cancel_keep_alive_timer()
         if self.expect_100_continue and self.parser.get_http_version() == "1.0":
             self.expect_100_continue = False  # RFC 9110, 10.1.1
+        if len(self.url) > _MAX_URL_BYTES:  # httptools 0.6 would cut off the URL silently
+            raise httptools.HttpParserInvalidURLError("the URL is too long")
         super().on_headers_complete()
+        if not self.parser.should_keep_alive():  # uvicorn 0.34 notices this only in its own `send`
+            self.cycle.keep_alive = False
         if self.expect_100_continue and self._is_reading_body:
             # After an early response, it would be unknown whether the body or the next request follows.
             self._keeps_alive_if_body_arrives = self.cycle.keep_alive
