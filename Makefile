@@ -12,7 +12,8 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo test test-middle test-all interop soak check lint format types typing-links bench figures reference docs lock clean
+.PHONY: run demo test test-middle test-all test-lower-bounds interop soak check lint format types typing-links \
+  bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
 	$(BIN)/triplewire serve --allow-origin local
@@ -22,21 +23,36 @@ demo: $(VENV)/run.ok          ## a bike-share network on generated data
 
 PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
 NOT_SLOW = -m "not slow and not interop and not soak"
-COSTLY = skip
-PYTEST_ALL = $(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
+PYTEST_FULL = $(PYTEST) --hypothesis-profile=full --timeout 600
 
-test: $(VENV)/dev.ok typing-links  ## the quick tests; COSTLY=record measures which tests are too costly for them
-	$(PYTEST) $(NOT_SLOW) --costly=$(COSTLY)
+test: $(VENV)/dev.ok typing-links  ## the quick tests
+	$(PYTEST) $(NOT_SLOW)
 
 # The slow tests wait more, for kills and for Kafka, so they get another worker.
 test-middle test-all: WORKERS = 4
 
-test-middle: $(VENV)/dev.ok typing-links  ## the other tests that CI runs: the costly, the promised and the cheap slow ones
-	$(PYTEST) $(NOT_SLOW) --costly=only
-	$(PYTEST_ALL) --middle-tier
+test-middle: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs, which are marked `promise`
+	$(PYTEST_FULL) -m "slow and promise"
 
 test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/10 runs the third of ten parts
-	$(PYTEST_ALL) $(if $(PART),--part=$(PART))
+	$(PYTEST_FULL) -m "not interop and not soak" $(if $(PART),--part=$(PART))
+
+# The lower bounds replace the locked versions, even if a test tool asks for newer ones. The extra `agents` comes last,
+# because it needs a newer Pydantic. Warnings are no errors, because old libraries use what others have deprecated.
+OLDEST = build/oldest
+AGENT_TESTS = tests/clients/mcp tests/clients/commands/test_mcp.py tests/gates/history/test_restarts.py
+PRINT_BOUNDS = PYTHONPATH=tests $(BIN)/python -P -m support.lower_bounds
+INSTALL_BOUNDS = $(BIN)/pip install --quiet --disable-pip-version-check --no-warn-conflicts -r $(OLDEST)/bounds.txt
+test-lower-bounds: BIN = $(OLDEST)/bin
+test-lower-bounds: typing-links  ## the quick tests on the oldest supported Python and dependencies
+	rm -rf $(OLDEST)
+	$(MAKE) VENV=$(OLDEST) PYTHON=python3.11 $(OLDEST)/dev.ok
+	$(PRINT_BOUNDS) dependencies kafka mqtt notebook parquet regex spark tracing > $(OLDEST)/bounds.txt
+	$(INSTALL_BOUNDS)
+	$(PYTEST) $(NOT_SLOW) --override-ini=filterwarnings= $(addprefix --ignore=,$(AGENT_TESTS))
+	$(PRINT_BOUNDS) agents > $(OLDEST)/bounds.txt
+	$(INSTALL_BOUNDS) --editable .
+	$(PYTEST) $(NOT_SLOW) --override-ini=filterwarnings= $(AGENT_TESTS)
 
 interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
 	$(PYTEST) --timeout 600 -m interop

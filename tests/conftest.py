@@ -15,12 +15,9 @@ import httpx._transports.default
 import pytest
 from hypothesis import settings
 from support import mistakes, selection
-from support.costly import COSTLY_PATH, CostlyRecorder, CostlySelection
-from support.durations import DURATIONS_PATH, DurationRecorder
 from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
-from support.subsets import MiddleTier, Part
 
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.runtime.disk_space import is_nearly_full
@@ -167,15 +164,19 @@ def pytest_collection_modifyitems(items):
     """Decide which tests are slow. Run their files first, so that the workers finish at about the same time."""
     selection.exempt_quick_tests(items)
     selection.limit_quick_cases(items)
+    selection.promise_cases(items)
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: (item.path not in slow_files, item.path))
 
 
 def pytest_ignore_collect(collection_path, config):
-    """Spare each worker of `make test` the import of the modules whose tests it would all deselect."""
-    if config.option.markexpr == selection.QUICK_EXPRESSION and collection_path.match("test_*.py"):
-        return selection.lacks_quick_tests(collection_path) or None  # False would override pytest's own rules
-    return None
+    """Leave out the modules of other parts, and spare each worker the import of those that it would deselect whole."""
+    if not collection_path.match("test_*.py"):
+        return None  # False would override pytest's own rules
+    part = config.option.part
+    if part and not selection.is_in_part(collection_path.relative_to(config.rootpath), part):
+        return True
+    return selection.lacks_selected_tests(collection_path, config.option.markexpr) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -189,26 +190,13 @@ def pytest_make_collect_report(collector):
 
 
 def pytest_addoption(parser):
-    """Declare the options that use or record the durations of tests."""
-    parser.addoption("--costly", choices=["skip", "only", "record"], help=f"what to do with the tests in {COSTLY_PATH}")
-    parser.addoption("--middle-tier", action="store_true", help="run the slow tests that are cheap or marked `promise`")
-    parser.addoption("--part", metavar="NUMBER/COUNT", help="run one of several parts of about the same duration")
-    parser.addoption("--record-durations", action="store_true", help=f"update {DURATIONS_PATH} from this run")
+    """Declare the option that divides the test files."""
+    parser.addoption("--part", metavar="NUMBER/COUNT", help="run one of several parts of the test files")
 
 
 @pytest.hookimpl(trylast=True)  # after Hypothesis has loaded the profile
 def pytest_configure(config):
-    """Apply the options, declare the marks of quick tests, and make seeded profiles always try the same examples."""
-    if config.option.costly == "record":
-        config.pluginmanager.register(CostlyRecorder())
-    elif config.option.costly:
-        config.pluginmanager.register(CostlySelection(config.rootpath, wants_costly=config.option.costly == "only"))
-    if config.option.middle_tier:
-        config.pluginmanager.register(MiddleTier(config.rootpath))
-    if config.option.part:
-        config.pluginmanager.register(Part(config.rootpath, config.option.part))
-    if config.option.record_durations:
-        config.pluginmanager.register(DurationRecorder(config))
+    """Declare the marks that select cases, and make seeded profiles always try the same examples."""
     for description in selection.MARKS:
         config.addinivalue_line("markers", description)
     if settings.default.derandomize:

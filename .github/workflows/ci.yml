@@ -30,6 +30,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           path: triplewire
+          fetch-depth: 0 # the comparison takes the last release from the history
       - uses: ./triplewire/.github/actions/prepare
       - run: triplewire/.ci/run
 
@@ -48,6 +49,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           path: triplewire
+          fetch-depth: 0
       - uses: ./triplewire/.github/actions/prepare
       - run: triplewire/.ci/run test test-middle
 
@@ -67,6 +69,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           path: triplewire
+          fetch-depth: 0
       - uses: ./triplewire/.github/actions/prepare
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7

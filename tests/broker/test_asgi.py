@@ -140,6 +140,8 @@ async def test_subscriptions_and_requests_fail_when_the_broker_has_stopped():
     assert (await get(app, "http://127.0.0.1/health")).status_code == 503
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_second_broker_on_a_data_directory_starts_only_after_the_first_has_stopped(tmp_path):
     settings = tmp_path / "broker.toml"
     settings.write_text(f'store.data = "{tmp_path}/data"')
@@ -155,6 +157,8 @@ async def test_second_broker_on_a_data_directory_starts_only_after_the_first_has
         assert len(await connection.query(VALUES)) == 1
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(("is_open", "status"), [(False, 403), (True, 200)])
 async def test_network_address_needs_open_to_network(is_open, status, caplog):
     app = create_app(security__open_to_network=is_open)
@@ -173,6 +177,8 @@ async def test_stream_port_opens_only_on_request(is_open):
             assert (await get(app, "http://127.0.0.1/streams", accept=accept)).status_code == 200
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_profile_uses_the_mounted_broker_instead_of_its_own_host(tmp_path):
     profile = tmp_path / "app.jsap"
     profile.write_text(json.dumps({"host": "localhost", "queries": {"VALUES": {"sparql": VALUES}}}))

@@ -23,6 +23,7 @@ from functools import cache, partial
 from operator import itemgetter
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
@@ -277,6 +278,8 @@ def _load_anonymous_rights(written):
         return Permissions(path).anonymous_scopes_and_rights[1]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(
     st.one_of(rights.map(lambda may: (may, may)), rights.map(lambda may: (may, _load_anonymous_rights(may)))),
@@ -388,6 +391,8 @@ class TwoUserWorld(World):
                 assert _without_blank_labels(BindingsDelta(variables, +rows, Counter())) == expected, query
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(RELAXED, max_examples=EXAMPLES // 2)
 @given(
     st.lists(st.one_of(joining, joining, asked).map(_name_own_graphs), min_size=2, max_size=2),
@@ -426,6 +431,8 @@ def test_users_with_their_own_graphs_share_the_plan_of_a_query():
     assert registry.query_group_count == 1
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(
     asked,
@@ -471,6 +478,8 @@ def _update_hidden_graph(world, text, hidden, index):
     return messages
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(
     rights,
@@ -497,6 +506,8 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
         assert all(may.may_write(graph_name_for_rights(graph)) for graph in graphs - there)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(
     rights,
@@ -517,6 +528,8 @@ def test_values_of_named_update_never_choose_graph_without_the_right(may, data, 
         assert may.may_write(name) or before[name] <= triples
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), st.lists(asked, min_size=1, max_size=5))
 def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, data, texts):
@@ -548,6 +561,8 @@ def _results_or_error(store, query):
     return answer.vars, _without_blank_labels(BindingsDelta.first(answer))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), updates)
 def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, data, text):

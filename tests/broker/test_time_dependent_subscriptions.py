@@ -9,7 +9,6 @@ from random import Random
 import pytest
 from pyoxigraph import Literal
 from support.clocked import PROLOGUE, SECOND, START, ManualClockCore, time_literal
-from support.examples import slow_after
 from support.timed_queries import random_timed_query, random_timed_update
 
 from triplewire.broker.config import LimitsConfig
@@ -104,7 +103,9 @@ def test_query_that_selects_now_itself_is_reevaluated_at_the_configured_interval
         )
 
 
-@pytest.mark.parametrize("seed", slow_after(2, range(8)))
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("seed", range(8))
 def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
     rng, clocked = Random(seed), ManualClockCore()
     for _ in range(15):

@@ -64,7 +64,7 @@ def rows_with_button(page):
     return alarm_rows(page).filter(has=page.get_by_role("button", name="Acknowledge"))
 
 
-@pytest.mark.quick
+@pytest.mark.promise
 def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
     with open_page(browser, site.http, "alarms") as page:
         expect(page.get_by_role("heading", name="No alarms")).to_be_visible()
@@ -84,7 +84,6 @@ def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
         expect(page.get_by_role("row", name="too_warm Alarm rule OK")).to_be_visible()
 
 
-@pytest.mark.quick
 def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
     post_update(site, "INSERT DATA { <urn:attic> <urn:t> 20 . <urn:hall> <urn:t> 30 }")
     with open_page(browser, site.http, "data?thing=urn:attic") as page:

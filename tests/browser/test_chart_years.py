@@ -77,7 +77,6 @@ def test_counts_become_columns_if_they_are_one_series_or_have_empty_years(call, 
     assert plan_chart(call, "", terms, **options)["type"] == chart_type
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("kinds", "options"), [("abcd", {}), ("ab", {"type": "line"})])
 def test_lines_of_counts_are_interrupted_at_empty_years(call, kinds, options):
     columns = {

@@ -277,7 +277,6 @@ def test_setpoint_beside_a_busy_sensor_keeps_its_own_points_and_both_continue(pa
     assert [row["value"]["value"] for row in rows if "value" in row] == ["22"]
 
 
-@pytest.mark.quick
 def test_removed_value_is_a_gap(page, broker):
     set_values(broker, "removed", 1, 2, None)
     card = open_history(page, "removed", "values")

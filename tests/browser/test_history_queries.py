@@ -63,7 +63,6 @@ def build_query(rooms, columns="h:max ?t", variables="?room ?t"):
     return f"SELECT {variables} {{ VALUES ?room {{ {rooms} }} {clause} }} ORDER BY DESC(?t)"
 
 
-@pytest.mark.quick
 def test_live_query_and_its_tile_are_repeated(timed_page, broker):
     page = timed_page
     record(broker, "attic", 20, 9)

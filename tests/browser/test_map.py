@@ -59,7 +59,6 @@ def count_places_below_limit(page):
     return sum(int(match[1]) if (match := COUNT_IN_MARKER.fullmatch(text)) else 1 for text in texts)
 
 
-@pytest.mark.quick
 def test_places_below_the_limit_stay_visible_and_a_change_keeps_view_and_popup(browser, broker):
     load_stations(broker, 266, 17)
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY, warnBelow="1")) as page:

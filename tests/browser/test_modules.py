@@ -23,6 +23,8 @@ from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
+pytestmark = pytest.mark.slow
+
 URI = ForcedBinding("uri")
 TEXTS = [
     "SELECT ?v ?o WHERE { ?v <urn:p> ?o FILTER(BOUND(?v) && ?v != '?v') } ORDER BY ?v",
@@ -33,6 +35,7 @@ TEXTS = [
 ]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("text", TEXTS)
 def test_js_and_python_substitute_a_value_for_a_variable_into_the_same_sparql(call, text):
     term = "<urn:term>"
@@ -55,6 +58,7 @@ def test_substituting_a_variable_that_the_query_assigns_with_as_or_values_is_rej
     assert message == "cannot bind ?v: the text assigns it"
 
 
+@pytest.mark.promise
 def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
     kinds = ["decimal", "integer", "double", "boolean", "dateTime", "dateTimeStamp", "date", "time", "string"]
     texts = ["21,5", "21.5", " 7 ", "-.5", "1e3", "INF", "true", "warm", "2026-05-01", "2026-05-01T06:00:00"]
@@ -78,6 +82,7 @@ def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
     assert js_results == [validate_in_python(*pair) for pair in pairs]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "text",
     [
@@ -122,6 +127,7 @@ def test_binding_a_list_of_values_where_it_is_unsupported_is_rejected_with_a_rea
     assert reason in message
 
 
+@pytest.mark.promise
 def test_js_and_python_read_the_same_entries_and_variables_from_bundled_jsap_files(call):
     for path in (
         files("triplewire.conf.chat") / "chat.jsap",
@@ -162,6 +168,7 @@ def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_r
     }
 
 
+@pytest.mark.promise
 def test_arranged_rows_equal_any_order_with_duplicates(call):
     generator = random.Random(1)
     states = [[generator.randrange(8) for _ in range(generator.randrange(10))] for _ in range(200)]
@@ -208,7 +215,7 @@ def test_time_without_a_zone_is_read_as_utc(call):
     ]
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.promise
 @pytest.mark.parametrize("order", [[], [["value", True]], [["sensor", False], ["value", False]]])
 @pytest.mark.parametrize("sensor_count", [1, 6, 400])
 def test_rows_changed_in_place_equal_the_results_after_random_notifications(call, order, sensor_count):
@@ -267,6 +274,7 @@ CHECK_DASHBOARD_FILES = r"""Promise.all(arguments[0].map(encoded => {
 })).then(JSON.stringify)"""
 
 
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_js_and_python_find_the_same_problems_in_a_dashboard_file(call):
     contents = [content for content, _, _ in CASES] + list(generate_files(examples(4000)))

@@ -33,6 +33,7 @@ def build_numbers_query(count):
     return f"SELECT ?n {{ VALUES ?n {{ {' '.join(map(str, range(count)))} }} }} ORDER BY ?n"
 
 
+@pytest.mark.slow
 def test_results_download_as_csv_and_json(page):
     run_query(page, "SELECT ?a ?b { VALUES (?a ?b) { ('a \"b\", c' 1) (<urn:x> UNDEF) } }")
     expect(result_cells(page)).to_have_text(['a "b", c', "1", "x", ""])
@@ -41,13 +42,16 @@ def test_results_download_as_csv_and_json(page):
     assert len(json.loads(download(page, "JSON"))["results"]["bindings"]) == 2
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_csv_download_keeps_formulas_as_text_and_negative_numbers_as_numbers(page):
     run_query(page, "SELECT ?a { VALUES ?a { '=1+1' '@SUM(A1)' '-2+3' -2.5 } }")
     expect(row_count(page)).to_have_text("4 rows")
     assert download(page, "CSV").split() == ["a", "'=1+1", "'@SUM(A1)", "'-2+3", "-2.5"]
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 def test_csv_download_has_no_formula_with_any_separator(page, separator):
     texts = ["ok;=1+1", "ok\t@SUM(A1)", "ok\n+1+1", 'ok;"=1+1"', "ok; -1+1", "5+SUM(A1)"]
@@ -61,6 +65,7 @@ def test_csv_download_has_no_formula_with_any_separator(page, separator):
     assert sorted(text.replace("'", "") for _, text in rows) == sorted(texts)
 
 
+@pytest.mark.slow
 def test_cells_show_names_units_and_local_times_and_exact_terms_on_demand(page):
     terms = {
         "<https://brickschema.org/schema/Brick#CO2_Sensor>": "CO2_Sensor",
@@ -122,6 +127,7 @@ def test_clicking_a_column_heading_sorts_ascending_then_descending_then_restores
         heading.click()
 
 
+@pytest.mark.slow
 def test_table_is_one_tab_stop_with_arrow_key_navigation(page):
     run_query(page, "SELECT * { VALUES (?a ?b) { (<urn:a1> <urn:b1>) (<urn:a2> <urn:b2>) } }")
     grid = page.locator(f"{PANEL} .grid")
@@ -141,6 +147,7 @@ def test_table_is_one_tab_stop_with_arrow_key_navigation(page):
     assert page.evaluate("document.activeElement.closest('tbody')") is None
 
 
+@pytest.mark.slow
 def test_long_literal_opens_in_a_dialog(page):
     run_query(page, "SELECT * { BIND('" + "long " * 100 + "end' AS ?text) }")
     result_cells(page).get_by_role("button").click()
@@ -149,6 +156,7 @@ def test_long_literal_opens_in_a_dialog(page):
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_ask_shows_one_row_and_construct_shows_triples(page):
     run_query(page, "ASK {}")
     expect(result_cells(page)).to_have_text(["true"])
@@ -184,7 +192,6 @@ def test_syntax_error_is_marked_and_previous_results_stay(page, text, message, m
     expect(marks).to_have_count(0)
 
 
-@pytest.mark.smoke
 def test_markup_in_a_literal_is_shown_as_text(page, broker):
     post_update(broker, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
     run_query(page, "SELECT ?o { <urn:x> <urn:html> ?o }")
@@ -208,6 +215,7 @@ def test_editor_can_be_used_by_keyboard_alone(page):
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_focused()
 
 
+@pytest.mark.slow
 def test_typing_over_a_selection_does_not_violate_the_security_policy(page):
     set_editor_text(page, PANEL, "SELECT ?s { ?s ?p 'o' }")
     page.keyboard.press("Control+A")
@@ -215,6 +223,7 @@ def test_typing_over_a_selection_does_not_violate_the_security_policy(page):
     expect(page.locator(f"{PANEL} .cm-content")).to_have_text("ASK {}")
 
 
+@pytest.mark.slow
 def test_editor_highlights_syntax(page):
     run_query(page, "SELECT ?s { ?s <urn:p> 'o' }")
     colors = page.locator(f"{PANEL} .cm-line span").evaluate_all(

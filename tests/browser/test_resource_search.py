@@ -115,7 +115,6 @@ def test_marks_that_spell_another_word_are_not_ignored(broker, find):
     assert find("buildLabelQuery", "\u0301") == set()
 
 
-@pytest.mark.quick
 def test_labels_precede_names_and_other_texts_and_the_matching_text_is_shown(page, broker):
     replace_data(
         broker,
@@ -132,7 +131,6 @@ def test_labels_precede_names_and_other_texts_and_the_matching_text_is_shown(pag
     assert matches[2] == f"abstract: …{' 😀' * 12} by RÖNTGEN in 1895{' 😀' * 24}…"
 
 
-@pytest.mark.quick
 def test_special_characters_find_only_themselves(broker, find):
     replace_data(broker, SPECIAL_NOTES)
     for typed in SPECIAL_TEXTS:
@@ -149,7 +147,6 @@ def test_typed_text_is_not_read_as_a_pattern_a_query_or_markup(page, broker):
         expect(status(page)).not_to_have_class("error")
 
 
-@pytest.mark.quick
 def test_labels_are_shown_before_other_texts_are_read_and_typing_aborts_that_query(page, broker):
     replace_data(broker, "<urn:a> rdfs:label 'Oslo' . <urn:b> <urn:town> 'Oslo'")
     held_routes, failed_requests = [], []
@@ -180,7 +177,7 @@ def test_search_says_that_it_was_cut_short_if_one_resource_fills_the_rows(page, 
     expect(status(page)).to_have_class("error")
 
 
-@pytest.mark.quick
+@pytest.mark.promise
 def test_only_http_and_https_iris_of_other_sites_can_be_opened(page, broker):
     link = page.locator(".resource-iri a")
 

@@ -24,7 +24,6 @@ def values(page):
     return page.get_by_role("table", name="Properties").locator("tr:not(.gap):not(.removed) > td:nth-child(2)")
 
 
-@pytest.mark.quick
 def test_numbers_times_and_values_make_no_sensor(page, empty_broker):
     insert(
         empty_broker,

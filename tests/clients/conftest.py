@@ -100,7 +100,8 @@ class FakeBroker:
         with self.lock:
             for connection in tuple(self._sockets):
                 self._sockets.pop(connection)
-                connection.socket.shutdown(socket.SHUT_RDWR)
+                with contextlib.suppress(OSError):  # the client may have closed it just now
+                    connection.socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         self.stop()

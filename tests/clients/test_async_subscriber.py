@@ -174,6 +174,7 @@ async def test_cancelled_subscribe_leaves_no_subscription(fake, subscriber):
     assert fake.subscriptions == 1
 
 
+@pytest.mark.slow
 async def test_subscribe_times_out_if_broker_does_not_respond(fake):
     fake.silent = True
     async with AsyncSubscriber(fake.ws, settings=ClientSettings(timeout_s=1)) as subscriber:

@@ -52,6 +52,7 @@ def test_outbox_file_keeps_a_guests_refused_update_for_a_run_with_a_login(secure
         assert app.query("SELECT ?n { <urn:kept> ?p ?n }") == [{"n": 1}]
 
 
+@pytest.mark.slow
 def test_guests_refused_call_in_javascript_is_sent_once_and_the_calls_around_it_are_applied(secured):
     source = """
       let refusals = 0, requests = 0;
@@ -68,6 +69,8 @@ def test_guests_refused_call_in_javascript_is_sent_once_and_the_calls_around_it_
     run_in_node(source, url=secured.running.http)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_update_with_a_refused_token_in_javascript_loses_no_call_of_the_next_user(secured):
     source = """
       const broker = new Triplewire(url, { token: () => "invalid", retryMs: 100 });
@@ -98,6 +101,7 @@ def test_ended_token_shows_only_if_no_valid_one_replaces_it(secured, next_token)
             assert live.error.status == 401
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_slow", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_ended_token_shows_in_javascript_only_if_its_replacement_takes_long(secured, is_slow):
     source = """

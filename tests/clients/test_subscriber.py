@@ -215,6 +215,7 @@ def test_coroutine_function_as_callback_reports_type_error(fake, subscriber, rec
     assert (name, type(error)) == ("on_error", TypeError)
 
 
+@pytest.mark.slow
 def test_subscribe_times_out_and_subscriber_stays_usable(fake):
     with Subscriber(fake.ws, settings=ClientSettings(timeout_s=1)) as subscriber:
         fake.silent = True
@@ -416,6 +417,7 @@ def test_close_in_a_forked_child_leaves_the_parent_connected(fake, subscriber, r
     assert recorded.next() == ("on_added", rows_with(1))
 
 
+@pytest.mark.slow
 def test_thread_can_subscribe_after_the_main_thread_has_ended(fake):
     """Python shuts its thread pools down at that point, and asyncio needs one to resolve a host name."""
     program = f"""

@@ -35,6 +35,8 @@ def test_own(triplewire, n):
 """
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("n", range(2))
 def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_of_its_host(triplewire, tmp_path, n):
     path = tmp_path / "own.jsap"

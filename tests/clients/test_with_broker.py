@@ -169,6 +169,8 @@ async def test_async_client_configured_by_a_profile_is_notified_of_its_own_updat
             assert await recorded.get() == [{"value": Literal(7)}]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_subscription_continues_after_persistent_broker_restarts(tmp_path):
     data = ("--data", str(tmp_path))
     first = RunningBroker.start(*data, memory=False)
@@ -200,6 +202,8 @@ def test_subscription_continues_after_persistent_broker_restarts(tmp_path):
         assert recorded.get(timeout=30) == "disconnect"
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_rows_are_reported_as_removed_after_broker_restarts_empty():
     first = RunningBroker.start()
     port = ("--set", f"websocket.port={urlsplit(first.ws).port}")
@@ -229,6 +233,8 @@ def test_load_command_preserves_blank_nodes_across_graphs_and_batches(broker, cl
     assert client.ask("ASK { <a:s> <a:p> ?b GRAPH <a:g> { ?b <a:p> 1 } }")
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_broker_serves_directory_written_by_load_command(tmp_path):
     (tmp_path / "a.ttl").write_text("<a:s> <a:p> 1 .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "a.ttl")]) == 0

@@ -14,6 +14,8 @@ from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
 from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_mqtt_messages_update_an_observation_only_while_their_topic_is_mapped_to_it(
     profile_for, broker, mosquitto, quick
 ):
@@ -92,6 +94,7 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
         broker.stop()
 
 
+@pytest.mark.slow
 async def test_rejected_update_is_counted_and_does_not_block_later_messages(profile_for, mosquitto, quick, caplog):
     profile = profile_for(**{"updates.UPDATE_VALUE.sparql": "INSERT { ?observation ?value ?time"})
     await add_profile_mappings(profile)

@@ -54,7 +54,6 @@ async def stored(broker) -> int:
         return len(await client.select(EVERYTHING))
 
 
-@pytest.mark.smoke
 async def test_chat_message_is_received_then_confirmed_to_sender_then_removed_from_store(fresh_broker):
     """See figure 8 of the paper."""
     book: list[tuple[str, str]] = []
@@ -96,6 +95,7 @@ async def test_sent_chat_message_is_stored_with_its_properties_and_deleted_once_
         await dora.leave()
 
 
+@pytest.mark.slow
 async def test_identical_concurrent_messages_are_all_delivered(broker):
     profile, book = chat_profile(broker), []
     hears = RecordingListener("Bob", book)

@@ -14,9 +14,10 @@ from support.waiting import until
 from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
 from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.timeout(180)
-@pytest.mark.slow
 async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(profile_for, broker, oxigraph, mosquitto, caplog):
     profile = profile_for()
     await add_profile_mappings(profile)

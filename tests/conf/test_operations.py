@@ -64,6 +64,8 @@ def shown(tmp_path_factory):
     return {line.split("{")[0].split(" ")[0] for text in texts for line in text.splitlines() if line[0] != "#"}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_broker_exports_every_metric_in_alerts_and_dashboard(shown):
     """A misspelled metric would silence an alert or leave a panel empty."""
     asked = metrics_of([*(rule["expr"] for rule in RULES), *SHOWN])

@@ -24,6 +24,7 @@ class FlakyUpdate:
         self.made += 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "error",
     [

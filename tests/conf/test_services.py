@@ -17,6 +17,7 @@ from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 from triplewire.conf.monitoring.values import ObservationValuesDisplay
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", [MqttAdapter, ObservationHistoryWriter])
 async def test_monitoring_service_raises_if_its_subscription_is_refused_or_cannot_connect(profile_for, quick, agent):
     profile = profile_for(**{"queries.TOPICS.sparql": "SELECT {", "queries.OBSERVATIONS_VALUES.sparql": "SELECT {"})
@@ -70,7 +71,7 @@ async def test_awaitable_is_canceled_when_event_is_set_first():
     assert queue.qsize() == 1
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_s", [0, 0.002, 0.005, 0.01, 0.015, 0.02, 0.03, 0.05])
 async def test_monitoring_services_stopped_during_startup_leave_no_asyncio_tasks_behind(profile_for, quick, delay_s):
     profile = profile_for()

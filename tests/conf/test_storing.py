@@ -16,8 +16,9 @@ from triplewire.conf.monitoring import storing as storing_module
 from triplewire.conf.monitoring.adapter import MqttAdapter
 from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.timeout(180)
 async def test_sensor_values_queued_while_history_store_is_down_are_stored_when_it_returns(
     broker, mosquitto, quick, caplog
@@ -53,7 +54,6 @@ async def test_sensor_values_queued_while_history_store_is_down_are_stored_when_
         second.stop()
 
 
-@pytest.mark.slow
 async def test_queued_values_are_stored_at_shutdown(profile_for, oxigraph, mosquitto, quick, monkeypatch):
     monkeypatch.setattr(storing_module, "_QUEUE_DRAIN_TIMEOUT_S", 60)
     profile = profile_for()
@@ -81,7 +81,6 @@ async def test_value_rejected_by_history_endpoint_is_logged(profile_for, mosquit
     assert "rejected" in caplog.text
 
 
-@pytest.mark.slow
 async def test_full_queue_does_not_block_shutdown(profile_for, quick, monkeypatch, caplog):
     monkeypatch.setattr(storing_module, "MAX_QUEUED_ROWS", 2)
     monkeypatch.setattr(storing_module, "_QUEUE_DRAIN_TIMEOUT_S", 0.1)

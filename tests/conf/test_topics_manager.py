@@ -16,6 +16,7 @@ from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
 
 
+@pytest.mark.slow
 async def test_adding_a_topic_mapping_again_keeps_the_sensor_value_and_sends_no_notification(
     profile_for, broker, mosquitto, quick
 ):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 
+import pytest
 from pyoxigraph import Literal, NamedNode
 from support.applications import MONITORING, run_service
 from support.monitoring import add_profile_mappings
@@ -32,6 +33,7 @@ def row(observation: str, value: str, time: str = "2030-01-01T00:00:00Z") -> dic
     }
 
 
+@pytest.mark.slow
 async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile_for):
     profile, out = profile_for(), io.StringIO()
     await add_profile_mappings(profile)
@@ -48,6 +50,7 @@ async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile
     ]
 
 
+@pytest.mark.slow
 async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
     profile, out = profile_for(), FakeTerminal()
     await add_profile_mappings(profile)

@@ -24,6 +24,8 @@ from triplewire.broker.wire.subscribe import decode_broker_message
 from .rows.streams import create_event
 from .site import Site
 
+pytestmark = pytest.mark.slow
+
 READING_QUERY = "SELECT ?s ?n { ?s <urn:reading> ?n }"
 SMALL_SEGMENTS = ("journal.segment_bytes=200000", "journal.snapshot_bytes=400000")
 
@@ -134,6 +136,7 @@ def is_published(data):
         return OwnerFile.find_running_broker(data)
 
 
+@pytest.mark.promise
 def test_nearly_full_disk_is_a_problem_that_names_what_takes_the_space(site):
     plant = Plant(site)
     assert plant.read_health()["status"] == "ok"
@@ -147,13 +150,12 @@ def test_nearly_full_disk_is_a_problem_that_names_what_takes_the_space(site):
     plant.expect_recovery()
 
 
-@pytest.mark.slow
 def test_warning_can_be_turned_off(site):
     fill_disk(site.folder / "disk", left=2_000_000)
     assert Plant(site, "store.min_free_bytes=0").read_health()["status"] == "ok"
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 @pytest.mark.parametrize("was_full", [False, True])
@@ -187,7 +189,6 @@ def test_broker_starts_on_a_full_disk_and_recovers_without_another_restart(site,
     plant.expect_recovery()
 
 
-@pytest.mark.slow
 @pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(site, engine):
@@ -216,7 +217,6 @@ def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(
     assert shutil.disk_usage(plant.disk).free > 3_000_000
 
 
-@pytest.mark.slow
 @pytest.mark.promise
 def test_pruning_spares_the_records_of_a_history_that_waits_for_space(site):
     plant = Plant(site, *SMALL_SEGMENTS)
@@ -241,6 +241,7 @@ def test_pruning_spares_the_records_of_a_history_that_waits_for_space(site):
     plant.expect_recovery()
 
 
+@pytest.mark.promise
 def test_output_gets_each_change_that_arrives_while_its_queue_has_no_space(site):
     plant = Plant(site, f"outputs.a.directory={site.folder / 'disk'}", data="data")
     plant.expect_recovery()
@@ -253,7 +254,6 @@ def test_output_gets_each_change_that_arrives_while_its_queue_has_no_space(site)
     plant.expect_recovery()
 
 
-@pytest.mark.slow
 def test_follower_starts_while_the_disk_of_its_history_is_full(site):
     history = format_overrides("history", {"a": {"query": READING_QUERY, "key": "s", "value": "n"}})
     leader = site.start_broker(*history)
@@ -268,7 +268,6 @@ def test_follower_starts_while_the_disk_of_its_history_is_full(site):
     assert [row[-1] for row in parse_rows(get_history(follower, "a"))] == ["1"]
 
 
-@pytest.mark.slow
 def test_history_continues_after_its_file_was_shrunk_as_the_manual_says(site):
     plant = Plant(site)
     plant.expect_recovery()
@@ -279,7 +278,6 @@ def test_history_continues_after_its_file_was_shrunk_as_the_manual_says(site):
     plant.expect_recovery()
 
 
-@pytest.mark.slow
 def test_first_start_on_a_full_disk_fails_with_an_exit_code_after_which_systemd_retries(site):
     fill_disk(site.folder / "disk")
     with pytest.raises(RuntimeError, match="ended with 1"):

@@ -23,6 +23,8 @@ from . import rows
 from .row import COLUMNS, CannotOccur, Row
 from .site import SharedKafka, Site
 
+pytestmark = pytest.mark.slow
+
 CONCURRENT_CELLS = 6
 
 
@@ -84,16 +86,19 @@ def outcomes(request, tmp_path_factory):
     kafka.close()
 
 
+@pytest.mark.promise_cases(10)
 @pytest.mark.timeout(1000)
 @pytest.mark.parametrize(("row", "column"), CELLS)
 def test_cell(outcomes, row, column):
     outcomes[row, column].result()
 
 
+@pytest.mark.promise
 def test_every_kind_has_a_row():
     assert {kind for row in ROWS for kind in row.covers} == set(list_kinds())
 
 
+@pytest.mark.promise
 def test_every_cell_has_a_test_or_a_reason():
     cells = {(row.__name__, column): getattr(row, column, None) for row in ROWS for column in COLUMNS}
     assert not [name for name, cell in cells.items() if not (callable(cell) or isinstance(cell, CannotOccur))]

@@ -18,6 +18,8 @@ from .row import format_reading
 from .rows.streams import create_event, publish
 from .site import Site
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def site(tmp_path):
@@ -38,6 +40,7 @@ def describe_silent_inputs(names):
     return {name: {"receive": True, "update": format_reading(0), "max_silence_s": 0.1} for name in names}
 
 
+@pytest.mark.promise
 def test_health_and_status_name_both_failing_sections_of_each_kind(site):
     unreachable_url = f"http://{HOST}:{free_port()}"
     output = {"url": unreachable_url, "query": "SELECT ?n { ?s <urn:n> ?n }"}
@@ -71,7 +74,6 @@ def test_health_and_status_name_both_failing_sections_of_each_kind(site):
     assert all(text in problem_lines for texts in texts_by_part.values() for text in texts)
 
 
-@pytest.mark.slow
 def test_failing_sections_beyond_the_bound_are_counted(site):
     names = [f"device{number}" for number in range(MAX_NAMED_PROBLEMS + 17)]
     broker = site.start_broker(*format_overrides("inputs", describe_silent_inputs(names)))

@@ -10,6 +10,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+import pytest
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).parents[2]
@@ -64,6 +65,8 @@ def find_dead_links(root):
                 yield f"{path.relative_to(root)}: {link}"
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_no_markdown_file_has_a_dead_link():
     dead_links = list(find_dead_links(ROOT.resolve()))
     assert not dead_links, "\n".join(dead_links)

@@ -10,6 +10,8 @@ from support.secured import SecuredBroker
 from support.sharing import SharedDatasetCluster
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 DATA = """INSERT DATA { <urn:C> rdfs:subClassOf <urn:D>
     GRAPH <urn:g:open> { <urn:open> a <urn:C> } GRAPH <urn:g:secret> { <urn:secret> a <urn:C> } }"""
 GRAPHS = "SELECT ?g { GRAPH ?g { ?s a <urn:D> } } ORDER BY ?g"
@@ -41,6 +43,7 @@ def read_graphs(response):
     return [row["g"]["value"] for row in response.raise_for_status().json()["results"]["bindings"]]
 
 
+@pytest.mark.promise
 def test_token_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(tmp_path):
     settings = ("inference.rules=rdfs-plus", "inference.graphs=urn:g:*")
     with SecuredBroker(tmp_path, *settings, permissions=PERMISSIONS) as broker:
@@ -52,14 +55,12 @@ def test_token_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(
         assert "secret" not in dump
 
 
-@pytest.mark.slow
 def test_grant_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(tmp_path):
     with mounted_broker(tmp_path, source=HOST) as url, httpx.Client(base_url=url, timeout=30) as http:
         http.post("/update", data={"update": DATA}).raise_for_status()
         assert read_graphs(http.get("/query", params={"query": GRAPHS})) == READABLE
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_each_new_writer_applies_its_own_list_of_graphs(kafka):
     cluster = SharedDatasetCluster(kafka, "inference.rules=rdfs-plus", "inference.graphs=urn:g:secret")

@@ -77,6 +77,8 @@ def read_objects(app, subject):
     return [row["o"] for row in app.query("SELECT ?o { ?s ?p ?o } ORDER BY ?p", s=Iri(subject))]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_calls_keep_their_order_and_refused_ones_do_not_hold_up_the_rest(broker, token):
     refusals = []
     with (

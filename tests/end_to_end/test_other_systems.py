@@ -104,6 +104,7 @@ def test_windows_commands_update_subscribe_and_stop_on_a_signal(broker):
     assert subscriber.returncode == 0
 
 
+@pytest.mark.slow
 def test_windows_serve_recommends_wsl():
     result = subprocess.run([*WINDOWS, "serve"], capture_output=True, text=True, check=False)
     assert result.returncode == 2

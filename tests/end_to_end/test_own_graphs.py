@@ -72,6 +72,8 @@ def select(broker, headers, query):
     return sorted(response.raise_for_status().text.splitlines()[1:])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_each_user_reads_only_their_own_notes(broker):
     for name in ("ann", "bob"):
         with connect(

@@ -17,6 +17,8 @@ from support.waiting import until, wait_until
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.clients import AsyncSubscriber, ClientSettings, Subscriber
 
+pytestmark = pytest.mark.slow
+
 DUE_QUERY = "SELECT ?s { ?s <urn:due> ?t FILTER(?t <= NOW()) }"
 FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
 
@@ -50,6 +52,7 @@ def start_broker(tmp_path):
             assert broker.stop() == 0
 
 
+@pytest.mark.promise
 def test_leader_and_follower_notify_rows_once_and_in_order_as_a_now_filter_becomes_true(start_broker):
     leader = start_broker()
     follower = start_broker("--follow", leader.http, data=None)
@@ -105,7 +108,6 @@ def test_stream_of_a_query_gets_one_event_each_time_its_now_filter_admits_a_row(
     assert names == [("first", []), ("added", ["urn:a"]), ("added", ["urn:b"])]
 
 
-@pytest.mark.slow
 async def test_python_clients_get_rows_once_whose_now_filter_became_true_during_a_broker_restart(
     start_broker,
 ):

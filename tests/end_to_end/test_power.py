@@ -84,7 +84,6 @@ def parse_number(text):
     return int(text.partition("urn:n")[2].partition(">")[0])
 
 
-@pytest.mark.quick
 def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_fsynced(tmp_path):
     power, acknowledged = write_and_kill(tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000")
     data = tmp_path / "one" / "data"

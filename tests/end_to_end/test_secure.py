@@ -260,6 +260,7 @@ def open_events(broker, query, headers):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_path):
     with SecuredBroker(tmp_path, "security.token_s=2", "limits.resume_s=600") as broker:
         query = "SELECT ?o { ?s <p> ?o }"
@@ -278,7 +279,6 @@ def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_p
         assert row["o"]["value"] == "2"
 
 
-@pytest.mark.smoke
 def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
         token = broker.token()
@@ -295,6 +295,8 @@ def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
         assert_refused(response, 401, "invalid_grant")
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_sighup_reloads_valid_permissions_and_ends_affected_subscriptions(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
         query = {"params": {"query": NAMED_GRAPHS_QUERY}, "headers": broker.headers("some")}

@@ -68,6 +68,7 @@ def test_offline_load_over_the_limit_starts_degraded_and_does_not_pass_as_valid(
     assert "example.org/unlisted" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of_a_refusal(start, tmp_path, capsys):
     (tmp_path / "old.ttl").write_text(PREFIX + ":old a :Sensor .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "old.ttl")]) == 0
@@ -133,6 +134,7 @@ def test_results_of_sparql_constraints_reveal_no_unreadable_graph(start, tmp_pat
         assert read_values() == ["mine"]
 
 
+@pytest.mark.slow
 def test_input_counts_an_invalid_message_as_refused_and_continues(start, mosquitto, tmp_path):
     shapes = write_shapes(tmp_path, ":Shape sh:targetObjectsOf :celsius ; sh:maxInclusive 100 .")
     (tmp_path / "broker.toml").write_text(f"""

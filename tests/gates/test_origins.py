@@ -103,6 +103,8 @@ def test_repeated_form_post_is_refused_on_the_fast_path_too(restricted, headers)
     assert not httpx.get(f"{restricted.http}/query?query=ASK{{?s ?p ?o}}", timeout=30).json()["boolean"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 def test_only_an_unrestricted_broker_warns_at_its_start_and_on_its_page(broker, restricted):
     for running, warns in ((broker, True), (restricted, False)):
         assert ("http.allowed_origins" in "".join(running.lines)) == warns

@@ -6,6 +6,8 @@ import pytest
 from support.secured import SecuredBroker
 from support.waiting import wait_until
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):

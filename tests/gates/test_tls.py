@@ -76,6 +76,8 @@ def test_encrypted_private_key_is_rejected_without_prompting_for_a_password(auth
         ServerCertificate(make_tls_config(authority))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
     with httpx.Client(verify=authority.context(), timeout=30) as http:
         for number, base in enumerate((broker.http, broker.https)):
@@ -131,6 +133,8 @@ def test_tls_before_version_1_2_is_rejected(broker, authority):
         negotiate(ssl.TLSVersion.TLSv1_1)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_sighup_reloads_the_certificate_without_affecting_open_connections(broker, authority):
     old_serial = get_serial_number(broker.https, authority)
     with (
@@ -160,7 +164,8 @@ def test_failed_reload_keeps_the_previous_certificate(broker, authority):
     assert get_serial_number(broker.https, authority) == before
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("port", ["https", "wss"])
 def test_silent_client_is_disconnected_after_the_handshake_timeout(authority, port):
     running = RunningBroker.start(*authority.settings(), "--set", "tls.handshake_s=0.3")

@@ -11,10 +11,12 @@ import socket
 from random import Random
 
 import pytest
-from support.examples import examples, slow_after
+from support.examples import examples
 
 from .processes import BrokerProcess
 from .scenario import Scenario
+
+pytestmark = pytest.mark.slow
 
 STEP_COUNTS = (6, 6, 8, 10, 20)
 
@@ -37,7 +39,8 @@ def port():
         yield reservation.getsockname()[1]
 
 
-@pytest.mark.parametrize("seed", slow_after(3, range(examples(250))))
+@pytest.mark.promise_cases(6)
+@pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
     leader, follower = brokers

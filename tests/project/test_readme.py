@@ -17,11 +17,12 @@ from support.readme import BLOCKS, README, find_block, output_after, run_shell_e
 from triplewire.clients import connect
 
 
-@pytest.mark.smoke
 def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
     run_shell_example(fresh_broker, tmp_path, sysconfig.get_path("scripts"))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_python_example_prints_the_initial_results_and_then_changes_until_ctrl_c(fresh_broker):
     code = find_block("from triplewire.clients").replace("http://localhost:8000", fresh_broker.http)
     expected = output_after("from triplewire.clients")

@@ -1,11 +1,12 @@
-"""The choice of the tests that `make test` runs."""
+"""The choice of the tests that `make test`, `make test-middle` and the parts of `make test-all` run."""
 
 import os
 import subprocess
 import sys
 from pathlib import Path
 
-from support.selection import QUICK_EXPRESSION
+import pytest
+from support.selection import MIDDLE_EXPRESSION, QUICK_EXPRESSION, is_in_part
 
 TESTS_FOLDER = Path(__file__).parents[1]
 SLOW_MODULE = "import pytest\npytestmark = pytest.mark.slow\n"
@@ -14,30 +15,57 @@ MODULES = {
 import pytest
 
 @pytest.mark.quick_cases(3)
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 @pytest.mark.parametrize("size", [pytest.param(0, marks=pytest.mark.slow), 1, 2, 3])
 def test(size, engine): pass
 """,
     "test_mixed.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.quick\ndef test_quick(): pass",
-    "test_slow.py": f"{SLOW_MODULE}raise AssertionError('imported')",
+    "test_promise.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.promise\ndef test_promise(): pass",
 }
+UNUSED_MODULE = {"test_slow.py": f"{SLOW_MODULE}raise AssertionError('imported')"}
 
 
-def test_quick_run_has_each_parameter_value_and_imports_no_slow_module(tmp_path):
-    for name, source in MODULES.items():
-        (tmp_path / name).write_text(source, encoding="utf-8")
-    options = ["-p", "conftest", "--disable-plugin-autoload", "--collect-only", "--quiet", "-m", QUICK_EXPRESSION]
+def collect(folder, modules, *options):
+    """Return the IDs of the tests that pytest selects from `modules` with the project's hooks."""
+    for name, source in modules.items():
+        (folder / name).write_text(source, encoding="utf-8")
+    command = [sys.executable, "-m", "pytest", "-p", "conftest", "--disable-plugin-autoload", "--collect-only", "-q"]
     environment = os.environ | {"PYTHONPATH": str(TESTS_FOLDER), "PYTEST_ADDOPTS": ""}
-    output = subprocess.check_output(
-        [sys.executable, "-m", "pytest", *options], cwd=tmp_path, env=environment, text=True
-    )
-    assert [line for line in output.splitlines() if "::" in line] == [
+    output = subprocess.check_output([*command, *options], cwd=folder, env=environment, text=True)
+    return [line for line in output.splitlines() if "::" in line]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_each_tier_has_varied_cases_and_imports_no_module_without_its_tests(tmp_path):
+    assert collect(tmp_path, MODULES | UNUSED_MODULE, "-m", QUICK_EXPRESSION) == [
         "test_cases.py::test[1-memory]",
         "test_cases.py::test[2-disk]",
         "test_cases.py::test[3-memory]",
         "test_mixed.py::test_quick",
     ]
+    assert collect(tmp_path, MODULES | UNUSED_MODULE, "-m", MIDDLE_EXPRESSION) == [
+        "test_cases.py::test[0-memory]",
+        "test_cases.py::test[1-disk]",
+        "test_promise.py::test_promise",
+    ]
 
 
-def test_makefile_uses_the_expression_that_skips_slow_modules():
-    assert f'-m "{QUICK_EXPRESSION}"' in (TESTS_FOLDER.parent / "Makefile").read_text(encoding="utf-8")
+@pytest.mark.slow
+@pytest.mark.promise
+def test_parts_have_each_test_exactly_once(tmp_path):
+    modules = {f"test_{number}.py": "def test(): pass" for number in range(8)}
+    first, second = (collect(tmp_path, modules, "--part", part) for part in ("1/2", "2/2"))
+    assert sorted(first + second) == [f"{name}::test" for name in modules]
+
+
+@pytest.mark.parametrize("part", ["3", "0/2", "3/2", "1/0", "a/b"])
+def test_impossible_part_is_refused(part):
+    with pytest.raises(pytest.UsageError, match="--part"):
+        is_in_part(Path("tests/test_any.py"), part)
+
+
+@pytest.mark.parametrize("expression", [QUICK_EXPRESSION, MIDDLE_EXPRESSION])
+def test_makefile_uses_the_expressions_that_skip_modules(expression):
+    assert f'-m "{expression}"' in (TESTS_FOLDER.parent / "Makefile").read_text(encoding="utf-8")

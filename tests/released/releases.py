@@ -82,9 +82,8 @@ def with_stored(scenario: str, *, slow_versions: tuple[str, ...] = ()) -> pytest
     for release in RELEASES:
         folder = StoredFolder(release, scenario)
         if folder.tar_path.exists():
-            marks = [pytest.mark.slow, pytest.mark.promise] if release.version in slow_versions else []
-            if release in {OLDEST_RELEASE, NEWEST_RELEASE}:
-                marks.append(pytest.mark.smoke)
+            is_quick = release in {OLDEST_RELEASE, NEWEST_RELEASE} and release.version not in slow_versions
+            marks = [] if is_quick else [pytest.mark.slow]
             cases.append(pytest.param(folder, id=release.version, marks=marks))
     return pytest.mark.parametrize("stored", cases, indirect=True)
 

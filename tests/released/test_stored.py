@@ -41,6 +41,9 @@ from .writers import (
     post_upload,
 )
 
+# `with_stored` makes the cases slow, except for those of the oldest and the newest release.
+pytestmark = pytest.mark.promise
+
 NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
 
 

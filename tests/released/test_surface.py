@@ -13,6 +13,8 @@ from .releases import RELEASES
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 
 @pytest.fixture(scope="module")
 def common_surface(tmp_path_factory):

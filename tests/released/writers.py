@@ -303,7 +303,10 @@ def write_interrupted():
 
 def post_upload(client):
     readings = [{"id": "tank", "time": _format_hour(hour), "level": hour % 50} for hour in range(UPLOAD_SIZE)]
-    client.post("/inputs/devices", json=readings, headers={"Idempotency-Key": "upload"})
+    # An upload continues only if its bytes are the same, and those of `json=` depend on the version of httpx.
+    body = json.dumps(readings, separators=(",", ":"))
+    headers = {"Content-Type": "application/json", "Idempotency-Key": "upload"}
+    client.post("/inputs/devices", content=body, headers=headers)
 
 
 def _format_hour(hour):

@@ -126,6 +126,7 @@ def test_queue_pops_deadlines_in_order_despite_random_removals():
                 model[term] = [deadline for deadline in model[term] if deadline > now]
 
 
+@pytest.mark.slow
 def test_constantly_replaced_timestamp_does_not_grow_the_queue():
     deadlines = TimestampDeadlineQueue([10**6 * NS_PER_SECOND])
     for second in range(20_000):

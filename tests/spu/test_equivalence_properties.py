@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from functools import partial
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
@@ -26,6 +27,8 @@ from triplewire.broker.model import (
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 WRITES = st.builds(

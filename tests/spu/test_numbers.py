@@ -61,6 +61,8 @@ def parse_query_number(text):
     return None if row["n"] is None else canonicalize(row["n"])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(1500), deadline=None)
 @given(literals, st.sampled_from(list(COMPARISON_OPERATORS)), written)
 @example(Literal("0.1", datatype=NamedNode(XSD + "double")), "=", "0.1")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import product
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
@@ -102,6 +103,8 @@ def test_removing_an_unknown_key_does_nothing():
     assert len(index._keys_by_pattern) == 0
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(500))
 @given(queries, st.lists(patterns_of_quads, min_size=1, max_size=4), st.data())
 def test_partial_pattern_finds_exactly_the_masks_that_its_quads_could_match(patterns, known, data):

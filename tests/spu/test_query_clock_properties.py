@@ -6,8 +6,10 @@ from random import Random
 
 import pytest
 from support.clocked import SECOND, ManualClockCore
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.timed_queries import random_timed_query, random_timed_update
+
+pytestmark = pytest.mark.slow
 
 
 def pick_later_time(rng: Random, clocked: ManualClockCore) -> int:
@@ -23,7 +25,8 @@ def pick_later_time(rng: Random, clocked: ManualClockCore) -> int:
     return clocked.now + rng.randrange(100 * SECOND)
 
 
-@pytest.mark.parametrize("seed", slow_after(3, range(examples(125))))
+@pytest.mark.promise_cases(6)
+@pytest.mark.parametrize("seed", range(examples(125)))
 @pytest.mark.hypothesis
 def test_notifications_add_up_to_a_new_evaluation_at_every_point_in_time(seed):
     rng, clocked = Random(seed), ManualClockCore()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
@@ -26,6 +27,8 @@ graphs = st.frozensets(st.sampled_from(NODES), max_size=2)
 deltas = st.builds(QuadDelta, st.frozensets(quads, max_size=3), st.frozensets(quads, max_size=3), graphs, graphs)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data):
@@ -46,6 +49,8 @@ def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data)
     assert not index.find_affected_queries(delta)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, data):

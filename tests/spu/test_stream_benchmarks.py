@@ -13,6 +13,8 @@ import pytest
 from pyoxigraph import NamedNode
 from support.clocked import SECOND, START, ManualClockCore, time_literal
 
+pytestmark = pytest.mark.slow
+
 MINUTE, HOUR, DAY = 60, 3600, 86400
 
 
@@ -287,7 +289,7 @@ def replay_stream(query, expected_by_time, unit, stream, format_observation):
         assert view.bag == clocked.fresh(view.query)
 
 
-@pytest.mark.quick_cases(6)
+@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("name", SRBENCH)
 def test_srbench_query_has_the_expected_results_over_time(name):
 
@@ -297,6 +299,7 @@ def test_srbench_query_has_the_expected_results_over_time(name):
     replay_stream(*SRBENCH[name], MINUTE, WEATHER, format_observation)
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("name", CITYBENCH)
 def test_citybench_query_has_the_expected_results_over_time(name):
 

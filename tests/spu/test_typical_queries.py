@@ -23,7 +23,11 @@ from support.examples import examples
 from support.tiny_limits import set_tiny_limits
 from support.typical_queries import TypicalScenario
 
-pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.promise,
+    pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300),
+]
 
 
 @pytest.fixture(autouse=True)

@@ -89,13 +89,16 @@ def check_changing_instances(text, seed):
         core.assert_results_are_current()
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("text", QUERIES)
 def test_instances_that_come_and_go_agree_with_the_store(text):
     for seed in range(examples(80) // 10):
         check_changing_instances(text, seed)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("condition", ["?v IN (#)", "?v NOT IN (#)", "?v = #"])
 def test_each_term_is_compared_with_each_entry_as_in_the_store(condition):
     core = CountingCore()

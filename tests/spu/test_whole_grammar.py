@@ -54,6 +54,8 @@ def run_query(tally, rng, text):
     return True
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("rule", ["QUERY", "CHOICE"])
 def test_notifications_agree_with_full_reevaluation_on_generated_queries(rule):

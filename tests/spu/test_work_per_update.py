@@ -28,6 +28,7 @@ def observation(n):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -98,6 +99,7 @@ def test_value_that_fails_the_filter_before_and_after_is_not_joined(condition):
     assert core.update(replace_reading(31))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -171,6 +173,8 @@ def test_update_evaluates_no_query_about_other_graphs(text, update):
     core.assert_results_are_current()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("order", ["(0 - ?v) ?s", "?v ?s", "DESC(?nowhere) ?s", "?nowhere DESC(?t) ?s"])
 def test_distinct_ranking_by_a_computed_or_unbound_key_is_incremental(order):
     random = Random(1)

@@ -10,7 +10,6 @@ import pytest
 from support.alarms import TW, AlarmBroker
 from support.clocked import SECOND, START, time_literal
 from support.counting_core import CountingCore
-from support.examples import slow_after
 from support.growth import GROWTH, count_work, observation, toggle
 from support.window_queries import WINDOW_FORMS, WINDOW_SPELLINGS, list_reading_triples, write_window_query
 
@@ -63,8 +62,8 @@ READING = "?o EXTRA :at ?t ; BY ?s ; :v ?v ."
 MAXIMUM = "{ SELECT ?s KEY (MAX(?u) AS ?t) { ?p EXTRA :at ?u ; BY ?s } GROUP BY ?s KEY }"
 
 
-@pytest.mark.quick_cases(3)
-@pytest.mark.parametrize("by", slow_after(1, [":by", "^:made"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("by", [":by", "^:made"])
 @pytest.mark.parametrize(
     ("sensor", "extra"), [("", ""), ("?s a :Sensor ; :observes ?q .", ":of ?q ;"), ("?s a :Sensor .", ":of :heat ;")]
 )
@@ -138,7 +137,7 @@ def count_work_of_peaks(query, past_length, normal_value="0e0"):
         return network.budget.step_count - before
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spelling", "form"),
     dict.fromkeys(
@@ -154,11 +153,13 @@ def test_window_does_not_grow_with_the_past(form, spelling):
     assert count_work_of_peaks(query, 20 * GROWTH) <= 1.2 * count_work_of_peaks(query, 20)
 
 
+@pytest.mark.slow
 def test_first_double_among_the_integers_of_a_window_does_not_read_the_past():
     query = write_window_query("mean", "plain")
     assert count_work_of_peaks(query, 70 * GROWTH, "0") <= 1.2 * count_work_of_peaks(query, 70, "0")
 
 
+@pytest.mark.slow
 def test_mean_of_the_latest_doubles_does_not_grow_with_the_past():
     query = """SELECT ?s (AVG(?v) AS ?n) {
         { SELECT ?sensor (MAX(?u) AS ?t) { ?any :by ?sensor ; :at ?u } GROUP BY ?sensor }

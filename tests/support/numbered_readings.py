@@ -52,4 +52,5 @@ def run_connectors_command(broker, *arguments):
 def list_set_aside(broker, *arguments):
     result = run_connectors_command(broker, "list", *arguments)
     assert result.exit_code == 0, result.output
-    return [json.loads(line) for line in result.stdout.splitlines()]
+    # Before Click 8.2, the runner mixes the notes on standard error into the output.
+    return [json.loads(line) for line in result.stdout.splitlines() if line.startswith("{")]

@@ -1,26 +1,39 @@
-"""The rules that decide which tests are `slow`, and so are left out of `make test`."""
+"""The rules that decide which tests `make test`, `make test-middle` and each part of `make test-all` run."""
 
 from __future__ import annotations
 
 import re
+import zlib
 from collections import defaultdict
 from pathlib import Path
 
 import pytest
 
-QUICK_EXPRESSION = "not slow and not interop and not soak"  # as in the Makefile
+# As in the Makefile.
+QUICK_EXPRESSION = "not slow and not interop and not soak"
+MIDDLE_EXPRESSION = "slow and promise"
 MARKS = (
-    "smoke: `make test` has it, whatever it costs",
-    "quick: it is not `slow`, although its module is",
+    "promise_cases(count): this many of its `slow` parameter combinations have the mark `promise`",
+    "quick: it is not `slow`, although its module is, or although it uses Spark",
     "quick_cases(count): `make test` has this many of its parameter combinations, and the others are `slow`",
 )
 _EXCLUDING_MODULE_MARK = re.compile(r"^pytestmark = \[?pytest\.mark\.(slow|interop|soak)\b", re.MULTILINE)
 
 
-def lacks_quick_tests(path: Path) -> bool:
-    """Return whether the text of a test module shows that `make test` need not import it."""
+def lacks_selected_tests(path: Path, expression: str) -> bool:
+    """Return whether the text of a test module shows that a run with `-m expression` need not import it."""
     source = path.read_text(encoding="utf-8")
-    return bool(_EXCLUDING_MODULE_MARK.search(source)) and "mark.quick" not in source
+    if expression == QUICK_EXPRESSION:
+        return bool(_EXCLUDING_MODULE_MARK.search(source)) and "mark.quick" not in source
+    return expression == MIDDLE_EXPRESSION and "mark.promise" not in source
+
+
+def is_in_part(file: Path, part: str) -> bool:
+    """Return whether a test file, named relative to the checkout, is in a part such as `3/10`."""
+    match = re.fullmatch(r"(\d+)/(\d+)", part)
+    if not match or not 1 <= int(match[1]) <= int(match[2]):
+        raise pytest.UsageError(f"--part needs a part's number and the count of parts, such as 3/10, not {part!r}")
+    return zlib.crc32(file.as_posix().encode()) % int(match[2]) + 1 == int(match[1])
 
 
 def exempt_quick_tests(items: list[pytest.Item]) -> None:
@@ -36,16 +49,30 @@ def exempt_quick_tests(items: list[pytest.Item]) -> None:
 
 def limit_quick_cases(items: list[pytest.Item]) -> None:
     """Apply the mark `quick_cases`: add `slow` to the cases of a test that exceed its count."""
+    candidates = [item for item in items if not item.get_closest_marker("slow")]
+    for case in _list_surplus_cases(candidates, "quick_cases"):
+        case.add_marker("slow")
+
+
+def promise_cases(items: list[pytest.Item]) -> None:
+    """Apply the mark `promise_cases`: add `promise` to that many of a test's slow cases."""
+    candidates = [
+        item for item in items if item.get_closest_marker("slow") and item.get_closest_marker("promise_cases")
+    ]
+    for case in set(candidates).difference(_list_surplus_cases(candidates, "promise_cases")):
+        case.add_marker("promise")
+
+
+def _list_surplus_cases(items: list[pytest.Item], mark_name: str) -> list[pytest.Function]:
+    """Return the cases of each test that exceed the count in its mark."""
     cases_by_test = defaultdict(list)
     for item in items:
-        if (mark := item.get_closest_marker("quick_cases")) and not item.get_closest_marker("slow"):
+        if mark := item.get_closest_marker(mark_name):
             cases_by_test[item.function, mark.args[0]].append(item)
-    for (_, count), cases in cases_by_test.items():
-        for case in _list_surplus_cases(cases, count):
-            case.add_marker("slow")
+    return [case for (_, count), cases in cases_by_test.items() for case in _omit_varied_cases(cases, count)]
 
 
-def _list_surplus_cases(cases: list[pytest.Function], count: int) -> list[pytest.Function]:
+def _omit_varied_cases(cases: list[pytest.Function], count: int) -> list[pytest.Function]:
     """Choose `count` cases, each time the first whose parameter values were chosen least often. Return the others."""
     # Parameter values need not be hashable, so their identities stand in for them.
     values = {case: [(name, id(value)) for name, value in case.callspec.params.items()] for case in cases}

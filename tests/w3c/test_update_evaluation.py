@@ -10,6 +10,8 @@ from w3c.endpoints import BareEngine
 from w3c.manifests import ALL_SPARQL_SUITES, cases
 from w3c.results import ResultTable, assert_same_results
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 if TYPE_CHECKING:
     from w3c.manifests import W3cCase
 

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from pyoxigraph import Store
 from support.automation import AutomatedBroker, compute_naive_closure, triggers
-from support.examples import examples, slow_after
+from support.examples import examples
 
 from triplewire.broker.automation import runner
 from triplewire.broker.automation.batches import choose_batch
@@ -22,7 +22,8 @@ ALARM = """INSERT { ?a a :Alarm ; :alarmIn ?room }
 GUARDS = ["?x :alarmIn ?room", "?x a :Alarm ; :alarmIn ?room", "?room :hasAlarm []", "?room ^:alarmIn/a :Alarm"]
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("amounts", "per_update"), [([1] * 250, 250), ([2, 0, -1, 5] * 100, 400), ([1] * 9, 3), ([1] * 3, 1), ([2, 5], 2)]
 )
@@ -53,7 +54,7 @@ def test_one_of_two_requests_gets_the_free_seat():
         assert len(broker.select("SELECT ?r { ?r a :Request }")) == 1
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("inference", [{}, INFERENCE])
 @pytest.mark.parametrize("guard", GUARDS[:2])
 def test_independent_runs_are_written_together(guard, inference):
@@ -107,7 +108,9 @@ AXIOMS = [
 AXIOMS += [":n rdfs:subPropertyOf :s", ":n rdfs:domain :C", ":D rdfs:subClassOf :C", ":q rdfs:domain :C"]
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(examples(4))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(4)
+@pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):
     rng, checks = Random(seed), []

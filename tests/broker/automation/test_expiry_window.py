@@ -13,7 +13,7 @@ import pytest
 from pyoxigraph import Store
 from support.automation import PREFIXES, READER_PROCESSES, AutomatedBroker, retention
 from support.clocked import SECOND, START, time_literal
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.waiting import wait_until
 
 from triplewire.broker.errors import StoreError
@@ -75,8 +75,9 @@ class HeldScans:
         self._has_read.clear()
 
 
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("seed", slow_after(1, range(examples(4))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_dataset_and_counts_equal_a_naive_sweep(seed, setup):
     rng, expected, now_s = Random(seed), Store(), 0

@@ -26,6 +26,8 @@ def state(broker):
     return broker.core.status().report["triggers"]["of"]["t"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "update",
     [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import cProfile
 import pstats
 
+import pytest
 from support.automation import PREFIXES, AutomatedBroker
 from support.clocked import time_literal
 
@@ -40,6 +41,7 @@ def count_calls_of_a_reading(rule_count):
     return pstats.Stats(profile).total_calls
 
 
+@pytest.mark.slow
 def test_calls_of_a_reading_do_not_grow_with_the_rules_on_other_quantities():
     few = count_calls_of_a_reading(2)
     assert count_calls_of_a_reading(6) <= few

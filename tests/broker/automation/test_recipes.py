@@ -53,6 +53,8 @@ def set_temperature(broker, value, age_s=0):
     )
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_alarm_clears_and_is_raised_again(start):
     retention = {"retention": {"alarms": {"time_property": "b:clearedAt", "max_age": "P30D"}}}
     for value, expected in [(31, "1 0"), (29, "1 0"), (35, "1 0"), (28, "1 1"), (29, "1 1"), (31, "2 1"), (20, "2 2")]:
@@ -78,6 +80,7 @@ def test_delayed_alarm_ignores_a_short_peak_and_clears_without_its_limit(start):
         assert broker.select(ALARM_COUNTS) == ["1 1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values_by_age_s", "expected"),
     [

@@ -17,6 +17,7 @@ from triplewire.broker.rights import Rights
 OLD, NEW = time_literal(-100), time_literal(0)
 
 
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(2, range(examples(10))))
 @pytest.mark.hypothesis
 def test_dataset_equals_a_naive_sweep_after_each_update(seed):
@@ -42,6 +43,7 @@ def test_dataset_equals_a_naive_sweep_after_each_update(seed):
             broker.check_subscriptions()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("data", "remaining"),
     [

@@ -23,6 +23,7 @@ def set_value(broker, sensor, value):
     broker.update(f"DELETE WHERE {{ :{sensor} :value ?v }} ; INSERT DATA {{ :{sensor} :value {value} }}")
 
 
+@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(5))))
 @pytest.mark.hypothesis
 def test_each_crossing_raises_one_alarm_across_restarts(seed, tmp_path):
@@ -145,6 +146,7 @@ def test_failed_subscription_is_renewed_without_repeating_solutions():
         assert broker.select(ALARMS) == ["a", "b"]
 
 
+@pytest.mark.slow
 def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
     with AutomatedBroker(triggers=triggers(open=OPEN), scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
@@ -156,6 +158,7 @@ def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
 
 
 @pytest.mark.slow
+@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 def test_triggers_in_the_background_leave_no_solution_unhandled(seed):

@@ -63,12 +63,13 @@ def track_replacements(live, count, *, is_on_disk=False):
     return churn
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_on_disk", [False, True])
 def test_fast_sensor_makes_a_compaction_of_a_large_dataset_due_only_on_disk(is_on_disk):
     assert track_replacements(1_000_000, 20_000, is_on_disk=is_on_disk).is_compaction_due is is_on_disk
 
 
+@pytest.mark.slow
 def test_slow_evaluations_make_a_compaction_due_only_if_deleted_quads_can_explain_them():
     few, many = track_replacements(300_000, 10), track_replacements(300_000, 20_000)
     for _ in range(10_000):

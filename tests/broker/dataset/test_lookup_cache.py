@@ -13,7 +13,6 @@ import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 from support.automation import AutomatedBroker
-from support.examples import slow_after
 from support.stores import EX, PROLOGUE, create_small_query_evaluator, embedded
 
 from triplewire.broker.dataset import churn, current_store, lookup_cache
@@ -72,10 +71,11 @@ def test_lookups_of_unchanged_terms_equal_the_store_with_few_and_many_matches(qu
     check_patterns(dataset, PATTERNS)
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("role", ["volatile", "journal", "follower"])
-@pytest.mark.parametrize("seed", slow_after(1, range(3)))
+@pytest.mark.parametrize("seed", range(3))
 def test_lookups_equal_the_store_after_every_kind_of_write(seed, role, tmp_path):
     rng = Random(seed)
     patterns = rng.sample(PATTERNS, 60)
@@ -143,6 +143,7 @@ def test_write_that_fails_halfway_leaves_no_outdated_matches():
     check_patterns(dataset, [(A, P, None, None)])
 
 
+@pytest.mark.promise_cases(3)
 @pytest.mark.quick_cases(1)
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("seed", range(2))

@@ -83,7 +83,8 @@ def write_and_crash(directory, engine, last=""):
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 3
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 def test_crashed_process_loses_no_write(tmp_path, engine):
     write_and_crash(tmp_path, engine)
     reopened = open_directory(tmp_path, engine)
@@ -150,6 +151,8 @@ def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
     reopened.close()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
     dataset = open_directory(tmp_path, "disk")
     write_values(dataset, range(1, 10))
@@ -170,6 +173,7 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch):
     """The store may have what the journal lost, so a snapshot records its content."""
     write_and_crash(tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()")

@@ -9,7 +9,6 @@ from unittest import mock
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store
-from support.examples import slow_after
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
@@ -29,7 +28,9 @@ def toggle_quads(dataset, rng):
     dataset.write_delta(QuadDelta(quads - stored, stored))
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(3)))
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("seed", range(3))
 def test_count_is_exact_after_any_history(seed, tmp_path):
     rng, path = Random(seed), tmp_path / "count.json"
     for _ in range(12):

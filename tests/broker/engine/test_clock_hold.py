@@ -89,6 +89,7 @@ def test_own_subscription_has_the_results_of_the_held_time_and_a_client_those_of
         check_random_hold(seed, in_background=False)
 
 
+@pytest.mark.slow
 def test_hold_also_applies_in_the_background():
     check_random_hold(0, in_background=True)
 

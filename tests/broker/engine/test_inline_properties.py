@@ -7,7 +7,6 @@ from functools import partial
 from random import Random
 
 import pytest
-from support.examples import slow_after
 from support.scheduling import Inbox
 from support.stores import PROLOGUE
 
@@ -19,6 +18,8 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.server.stores import open_store
 from triplewire.spu.analysis.analysis import analyze_query
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 UPDATES_PER_SEED = 150
 # One query for each kind of SPU. Five of them use :p, which is more than an inline update may affect.
@@ -90,7 +91,7 @@ async def brokers():
         broker.store.close()
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(4)))
+@pytest.mark.parametrize("seed", range(4))
 async def test_updates_give_same_responses_notifications_and_data_on_event_loop_as_when_queued(brokers, seed):
     inline_broker, queued_broker = brokers
     rng = Random(seed)

@@ -111,6 +111,8 @@ def inserts(text):
     return lambda delta: any(quad.object.value == text for quad in delta.inserted)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("form", packed.FORMS)
 async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
     rng = random.Random(form)
@@ -121,6 +123,8 @@ async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
         assert await site.list_alarms() == packed.compute_alarms(readings)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("form", packed.FORMS)
 async def test_message_that_is_planned_in_pieces_has_the_same_effect(monkeypatch, form):
     async def apply_messages():
@@ -181,6 +185,7 @@ COPY = """DELETE { ?s :copy ?old } INSERT { ?s :copy ?v }
     WHERE { ?s :value ?v OPTIONAL { ?s :copy ?old } FILTER(!BOUND(?old) || ?old != ?v) }"""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sections",
     [
@@ -239,6 +244,8 @@ async def test_invalid_state_between_portions_is_passed_over(tmp_path):
         assert (changes(), site.observation_count) == ([[1, 5], [3, 6], [4, 7]], 8)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("time", ["time", "$time"])
 async def test_repetition_after_a_restart_applies_only_the_remaining_portions(tmp_path, time):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": time}}
@@ -265,6 +272,7 @@ async def test_repetition_with_other_settings_skips_no_reading(tmp_path):
         assert changes() == [[2], [3]]
 
 
+@pytest.mark.slow
 async def test_later_post_waits_only_for_an_upload_of_its_own_sensor():
     async with running_site(alarms={"high": HIGH}) as site:
         changes = await site.record_changes()
@@ -285,6 +293,7 @@ async def test_feed_raises_no_alarm_for_the_past_of_an_unknown_sensor():
             assert await site.list_alarms() == [(sensor, "2024-05-01T00:20:00Z") for sensor in "ab"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rule",
     [
@@ -301,6 +310,7 @@ async def test_upload_raises_an_alarm_for_silence_only_if_its_last_reading_is_ol
         assert [sensor for sensor, _ in await site.list_alarms()] == ["b"]
 
 
+@pytest.mark.slow
 async def test_silence_stays_unconfirmed_throughout_a_long_upload():
     others = [build_reading("b", 90_000 + number, 1) for number in range(250)]
     async with running_site(alarms={"silent": SILENT}) as site:
@@ -330,6 +340,8 @@ async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
         assert max(map(len, changes())) == 3
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_uploads_in_a_batch_share_their_writes_and_survive_a_failure(mosquitto):
     input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 3}
     bodies = [
@@ -364,6 +376,7 @@ ONE_VALUE = HIGH | {"query": "SELECT * { ?sensor :reading [ :property :value ; :
 AREA = HIGH | {"query": ONE_VALUE["query"].replace("?sensor", "?sensor :has ?device . ?device")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "writes"), [(ONE_VALUE, [[1, 4], [2, 5], [3, 6]]), (AREA, [[1], [4], [2, 5], [6], [3]])]
 )
@@ -383,6 +396,8 @@ async def test_batch_with_two_values_for_one_time_is_not_merged():
         assert await submit_batch(site, [build_series(1, 2), [build_reading("a", 5, 3)]]) == BatchCuts([1, 1])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("rule", [ONE_VALUE, AREA])
 async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatch, rule):
     def draw_reading(rng, now):
@@ -417,6 +432,7 @@ async def test_upload_that_exceeds_the_rights_of_its_sender_is_refused_before_it
         assert changes() == []
 
 
+@pytest.mark.slow
 async def test_upload_is_planned_once_and_its_replay_in_small_writes():
     upload = build_series(*range(500))
     async with running_site(SHORT_FORM) as site:
@@ -435,6 +451,7 @@ async def test_input_waits_for_a_trigger_on_which_a_rule_depends(monkeypatch):
         assert site.broker.store.input_order.rules.is_behind()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_one_upload", [False, True])
 async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
     monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
@@ -465,6 +482,7 @@ async def test_failing_rule_does_not_stop_the_input():
             assert site.broker.core.status().problems["alarms"]
 
 
+@pytest.mark.slow
 async def test_rule_in_the_background_is_reported_and_awaited():
     async with running_site(alarms={"high": HIGH}, scheduler=READER_PROCESSES, is_in_background=True) as site:
         assert "scheduler.evaluation_s" in site.broker.core.status().problems["alarms"]
@@ -472,6 +490,7 @@ async def test_rule_in_the_background_is_reported_and_awaited():
         assert len(await site.list_alarms()) == 2
 
 
+@pytest.mark.slow
 def test_input_waits_for_the_background_only_within_a_budget(monkeypatch):
     with AutomatedBroker(alarms={"high": HIGH}, scheduler=READER_PROCESSES) as broker:
         assert not broker.core.status().problems["alarms"]
@@ -485,6 +504,8 @@ def test_input_waits_for_the_background_only_within_a_budget(monkeypatch):
         broker.finish_background_tasks()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_post_without_a_key_continues_after_a_restart_and_then_applies_again(tmp_path):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": "$time"}}
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
@@ -502,6 +523,7 @@ async def test_post_without_a_key_continues_after_a_restart_and_then_applies_aga
         assert site.observation_count == 4 * len(upload)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", packed.FORMS)
 async def test_repeated_upload_with_two_values_at_its_newest_time_raises_one_alarm(form):
     upload = [
@@ -519,6 +541,7 @@ async def test_repeated_upload_with_two_values_at_its_newest_time_raises_one_ala
 ONE_WINDOW = HIGH | {"query": "SELECT * { ?sensor :reading [ :property :open ; :value ?value ; :time ?time ] }"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules", "writes"), [(packed.PAIR_RULES, [[1], [0]]), ({"high": ONE_WINDOW}, [[0, 1]])])
 async def test_write_spans_a_second_only_if_a_rule_relates_several_readings(rules, writes):
     def build_states(minute, is_open, is_heating):

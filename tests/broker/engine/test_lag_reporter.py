@@ -6,9 +6,10 @@ from contextlib import closing
 
 import pytest
 from support.background_evaluation import InProcessSnapshot, RandomlyDeferringCore
-from support.examples import slow_after
 
 from triplewire.broker.model import Query, Update
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 QUERIES = [
     "SELECT * { ?s <urn:p> ?o }",
@@ -18,7 +19,7 @@ QUERIES = [
 ]
 
 
-@pytest.mark.parametrize("seed", slow_after(2, range(10)))
+@pytest.mark.parametrize("seed", range(10))
 def test_subscriptions_that_are_not_reported_as_behind_are_current(seed):
     with closing(RandomlyDeferringCore(seed, forks=False)) as broker:
         rng, was_behind = broker.rng, False

@@ -139,6 +139,7 @@ async def test_close_does_not_wait_for_a_stuck_reader_thread(running, caplog):
     assert engine.scheduler.pending_query_count == 0
 
 
+@pytest.mark.slow
 async def test_scheduler_close_does_not_wait_for_a_stuck_update(running, caplog):
     engine = running()
     engine.gate.clear()

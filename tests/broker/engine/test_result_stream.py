@@ -163,6 +163,7 @@ async def test_query_ends_at_its_time_limit_although_the_client_keeps_up(advance
     await query.wait_for_thread()
 
 
+@pytest.mark.slow
 async def test_client_that_never_reads_holds_the_thread_only_until_the_time_limit(advance):
     query = RunningQuery(write_forever)
     await until(lambda: query.written > MAX_BUFFERED_CHUNKS * CHUNK_BYTES)

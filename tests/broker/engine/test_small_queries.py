@@ -5,7 +5,6 @@ import re
 from dataclasses import replace
 
 import pytest
-from support.examples import slow_after
 from support.stores import PROLOGUE, create_small_query_evaluator, embedded
 
 from triplewire.broker.config import LimitsConfig
@@ -65,7 +64,9 @@ def create_store(data, **settings):
     return store
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(16)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(16))
 def test_answers_equal_those_of_oxigraph_for_any_rights_while_the_data_changes(seed):
     rng, nonempty_count = random.Random(seed), 0
     quads = "N :p N ; :v K . GRAPH :g { N :p N ; :v K } GRAPH :h { N :p N ; :v K } "

@@ -130,6 +130,7 @@ def test_rules_load_a_query_about_one_resource_in_the_background_too(broker, mon
     broker.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -162,6 +163,7 @@ def test_first_update_compiles_nothing(monkeypatch, max_compilation_s):
         assert (results.rows.total(), latest.rows.total()) == (1, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("purpose", SnapshotPurpose)
 def test_only_repeated_evaluations_have_a_low_priority(broker, monkeypatch, purpose):
     lowered_pids, lower_priority = [], pool.lower_priority

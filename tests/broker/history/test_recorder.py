@@ -26,6 +26,8 @@ from support.value_histories import (
     set_value,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def follow(start, tmp_path):
@@ -33,7 +35,6 @@ def follow(start, tmp_path):
     return lambda leader: start("--follow", leader.http, f"--set=store.history_directory={tmp_path / 'own'}", *VALUES)
 
 
-@pytest.mark.slow
 def test_follower_has_the_points_of_its_leader_also_after_it_was_down(start, follow, tmp_path):
     leader = start("--data", tmp_path / "data", *VALUES)
     follower = follow(leader)
@@ -50,7 +51,6 @@ def test_follower_has_the_points_of_its_leader_also_after_it_was_down(start, fol
     assert read_points(follower) == read_points(leader)
 
 
-@pytest.mark.slow
 def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, follow, tmp_path):
     leader = start("--data", tmp_path / "data", *VALUES)
     set_value(leader, "a", 1)
@@ -74,7 +74,6 @@ def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, 
     assert read_points(follow(leader)) == read_points(leader)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [True, False])
 def test_follower_reports_the_period_that_its_leader_no_longer_retains(start, follow, tmp_path, is_running):
     settings = [f"--set=journal.{setting}" for setting in ("keep_s=0", "segment_bytes=300", "snapshot_bytes=300")]
@@ -101,6 +100,7 @@ def test_follower_reports_the_period_that_its_leader_no_longer_retains(start, fo
     assert [int(value) for _, value in read_values(leader)] == list(range(value + 1))
 
 
+@pytest.mark.promise
 def test_two_brokers_cannot_share_a_directory(start, follow, tmp_path):
     leader = start("--data", tmp_path / "data")
     follow(leader)
@@ -113,7 +113,6 @@ def start_on_kafka(cluster, directory):
     return cluster.start()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_brokers_on_kafka_have_the_same_points_after_the_writer_is_killed(kafka, tmp_path):
     cluster = SharedDatasetCluster(kafka)
@@ -144,7 +143,6 @@ def test_brokers_on_kafka_have_the_same_points_after_the_writer_is_killed(kafka,
         cluster.stop()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_edits_reach_every_broker_on_kafka_once_also_through_a_rollback(kafka, tmp_path):
     cluster = SharedDatasetCluster(kafka)
@@ -173,7 +171,6 @@ async def fence_writer(cluster):
     await producer.stop()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_update_that_a_fenced_writer_rolls_back_leaves_no_point(kafka, tmp_path):
     cluster = SharedDatasetCluster(kafka)

@@ -19,7 +19,7 @@ from support.automation import (
     retention,
     triggers,
 )
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.reference_updates import apply_reference_update
 from support.stores import EX
 
@@ -91,8 +91,9 @@ def check_health(broker):
     return health
 
 
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("seed", slow_after(2, range(examples(16))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(examples(16)))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")
 def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_other_settings(seed, tmp_path):
@@ -131,8 +132,9 @@ def select_triples(quads, *graphs):
     return {Quad(*quad.triple) for quad in quads if quad.graph_name in graphs}
 
 
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("seed", slow_after(1, range(examples(8))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(examples(8)))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")
 def test_each_graph_equals_a_broker_that_has_it_and_the_schema_in_its_default_graph(seed):

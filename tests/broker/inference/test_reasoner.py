@@ -108,6 +108,7 @@ def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)])
 def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 100)
@@ -133,6 +134,8 @@ def test_short_update_with_many_consequences_leaves_the_event_loop():
         assert len(broker.quads) == 601
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("settings", "error"),
     [

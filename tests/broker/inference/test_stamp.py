@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 from pyoxigraph import RdfFormat, Store
 from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_triple
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.stores import EX
 
 from triplewire.broker.config import JournalConfig, StoreConfig
@@ -40,8 +40,9 @@ def start(directory, engine, rules=("rdfs-plus",)):
     return AutomatedBroker(store={"data": str(directory), "engine": engine}, inference={"rules": list(rules)})
 
 
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("seed", slow_after(1, range(examples(3))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, tmp_path):
     rng, asserted, directory, rules = Random(seed), Store(), tmp_path / "data", RDFS_PLUS
@@ -70,6 +71,7 @@ def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, t
                 loader.load(BytesIO(triple), RdfFormat.N_TRIPLES, EX, None)
 
 
+@pytest.mark.slow
 def test_only_the_first_start_with_the_same_rules_recomputes(engine, tmp_path, recompute):
     for _ in range(3):
         with start(tmp_path, engine) as broker:
@@ -78,6 +80,7 @@ def test_only_the_first_start_with_the_same_rules_recomputes(engine, tmp_path, r
     assert recompute.call_count == 1
 
 
+@pytest.mark.slow
 def test_start_after_a_stop_does_not_count_the_inferred_triples(engine, tmp_path):
     with start(tmp_path, engine) as broker:
         broker.update(SCHEMA)
@@ -87,6 +90,8 @@ def test_start_after_a_stop_does_not_count_the_inferred_triples(engine, tmp_path
     count.assert_not_called()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_start_recomputes_after_a_writer_that_knows_nothing_of_the_stamp(engine, tmp_path):
     with start(tmp_path, engine) as broker:
         broker.update(SCHEMA)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 
 import pyoxigraph
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.deltas import ModelDataset, examples, fresh_directory, histories, record
@@ -15,6 +16,8 @@ from triplewire.broker.journal.inspection import verify_data_directory
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.snapshot_writer import take_snapshot
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 CONFIG = JournalConfig(segment_bytes=1500, snapshots_kept=2)
 

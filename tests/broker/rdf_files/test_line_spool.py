@@ -35,6 +35,8 @@ def test_sort_agrees_with_sorting_in_memory(spool, count, run_bytes):
     assert list(spool.sort(iter(lines), run_bytes)) == sorted(lines)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_sort_keeps_only_a_part_of_the_lines_in_memory():
     line_bytes, count = 2000, 15_000
     random = Random(1)

@@ -44,7 +44,8 @@ def compare_paths(http, headers=None):
     return graphs
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     "settings",
     [
@@ -66,7 +67,8 @@ def test_dump_has_the_quads_of_the_query(tmp_path, settings):
         broker.stop()
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("isolation", ["process", "thread"])
 def test_dump_has_only_the_graphs_that_the_client_may_read(tmp_path, isolation):
     with SecuredBroker(tmp_path, f"scheduler.reader_isolation={isolation}", *INFERENCE) as broker:

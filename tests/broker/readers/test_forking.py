@@ -72,6 +72,7 @@ def test_death_of_a_forked_job_reports_its_signal_or_status():
         run_in_fork(lambda: os._exit(7))
 
 
+@pytest.mark.slow
 def test_deadline_cancels_a_forked_job_and_the_wait_for_the_lock():
     with pytest.raises(DeadlineExceeded):
         run_in_fork(lambda: time.sleep(1000), deadline(0.2))

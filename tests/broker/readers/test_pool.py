@@ -49,6 +49,7 @@ def test_reader_sees_created_emptied_and_dropped_graphs(world):
     assert world.values(graphs) == sorted([*names, new.value])
 
 
+@pytest.mark.slow
 def test_reader_process_is_replaced_after_missing_many_writes_but_reused_after_a_few(memory):
     world = memory()
     world.values(ALL_VALUES_QUERY)
@@ -205,6 +206,8 @@ def test_reader_is_replaced_if_a_delta_cannot_be_serialized(memory):
     assert world.pool.statistics().forks == 2
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(histories(max_size=10), st.lists(st.booleans(), min_size=10, max_size=10))
 def test_reader_matches_the_store_after_any_sequence_of_deltas(history, asked):
@@ -241,6 +244,7 @@ def parse_rows(data):
 
 
 @pytest.mark.slow
+@pytest.mark.promise_cases(1)
 def test_reader_process_sees_the_same_quads_as_the_store_during_hundreds_of_random_writes(make, kind):
     rng = random.Random(7)
     world = make([])

@@ -28,6 +28,7 @@ def test_predicate_has_its_size_and_the_matches_of_a_subject_and_an_object(tmp_p
         assert measure(store, predicate=predicate).figures[:3] == pytest.approx((count, 3, 8))
 
 
+@pytest.mark.slow
 def test_very_large_predicate_is_not_counted_but_stays_larger_than_any_counted_one():
     figures = measure(fill(Store(), MAX_COUNTED_SIZE + 10, per_subject=1, per_object=MAX_COUNTED_SIZE)).figures
     assert figures.size > MAX_COUNTED_SIZE + 10

@@ -181,6 +181,7 @@ def test_run_ask_query_returns_a_bool_and_rejects_a_select_query(world):
     assert world.pool.statistics().forks == 1
 
 
+@pytest.mark.slow
 def test_large_results_arrive_complete_in_large_chunks(make):
     world = make([])
     numbers = " ".join(map(str, range(200)))

@@ -117,6 +117,7 @@ def cross_product_query(size):
     return f"SELECT * {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
 
 
+@pytest.mark.slow
 def test_error_while_writing_results_propagates_and_kills_the_reader_process(world):
 
     class Sink(File):
@@ -133,6 +134,7 @@ def test_error_while_writing_results_propagates_and_kills_the_reader_process(wor
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
+@pytest.mark.slow
 def test_slow_result_consumer_throttles_the_query_which_can_still_be_canceled(make):
     world = make(count=1)
     chunk_sizes = []
@@ -174,6 +176,7 @@ def test_query_that_times_out_waiting_for_the_disk_store_lock_leaves_no_process(
     assert children() == before
 
 
+@pytest.mark.slow
 def test_query_fails_while_the_store_files_are_missing_and_succeeds_once_they_exist(tmp_path):
     import pyoxigraph
 

@@ -66,6 +66,8 @@ def list_readings(store):
     return readings
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("planner_index", [PREPARED, GENERAL])
 @pytest.mark.parametrize("template", [ONE_OPERATION, TWO_OPERATIONS], ids=["one", "two"])
 def test_every_reading_is_in_a_delta_and_the_dataset_has_the_newest(template, planner_index):

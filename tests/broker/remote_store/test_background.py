@@ -55,6 +55,8 @@ def notified_values(message, side="addedResults"):
     return sorted(row["x"]["value"] for row in bindings)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined_notification(endpoint, broker):
     endpoint.answer = rows_response(1)
     async with websockets.connect(broker.ws) as socket:
@@ -77,6 +79,7 @@ async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined
         assert json.loads(message)["notification"]["sequence"] == 1
 
 
+@pytest.mark.slow
 async def test_slow_update_does_not_block_other_clients(endpoint, broker):
     arrived, release = threading.Event(), threading.Event()
     stored_values = {1}
@@ -103,6 +106,7 @@ async def test_slow_update_does_not_block_other_clients(endpoint, broker):
         assert notified_values(await socket.recv()) == ["2"]
 
 
+@pytest.mark.slow
 async def test_changes_of_a_failed_slow_update_are_notified(endpoint, broker):
     arrived, release = threading.Event(), threading.Event()
     query_response = [rows_response(1)]
@@ -129,6 +133,7 @@ async def test_changes_of_a_failed_slow_update_are_notified(endpoint, broker):
         assert notified_values(await socket.recv()) == ["2"]
 
 
+@pytest.mark.slow
 async def test_slow_subscription_query_does_not_block_updates(endpoint, broker):
     arrived, release = threading.Event(), threading.Event()
     is_slow = [False]

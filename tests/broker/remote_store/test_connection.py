@@ -27,6 +27,7 @@ def fail_next_request(stub, status, text=""):
     stub.answer = fail_once
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("status", "headers", "text"),
     [

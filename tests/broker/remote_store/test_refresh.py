@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pyoxigraph
 import pytest
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.scheduling import Inbox
 from support.stub_endpoint import StubEndpoint
 from support.waiting import until
@@ -147,6 +147,7 @@ async def test_refused_subscriber_does_not_lose_the_notification_of_the_others()
         assert site.is_current(first)
 
 
+@pytest.mark.slow
 async def test_thousand_subscribers_share_a_few_evaluations():
     async with open_site() as site:
         crowd = [await site.subscribe() for _ in range(999)]
@@ -228,8 +229,10 @@ def draw_update(rng):
     )
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.hypothesis
-@pytest.mark.parametrize("seed", slow_after(1, range(examples(20))))
+@pytest.mark.parametrize("seed", range(examples(20)))
 async def test_initial_results_and_changes_equal_a_fresh_evaluation(seed):
     rng = random.Random(seed)
     async with open_site(

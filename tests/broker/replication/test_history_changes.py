@@ -88,7 +88,8 @@ def on_kafka(kafka):
     return f"--set=journal.kafka={kafka.address}", f"--set=journal.topic=histories-{time.time_ns()}"
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("is_leader_first", [False, True])
 def test_follower_switches_at_the_leaders_record(start, lead, is_leader_first):
     leader = lead(OLD)

@@ -64,6 +64,8 @@ def test_stored_receipts_keep_the_eight_fields_that_earlier_versions_read():
     assert list(map(len, json.loads(line))) == [8, 8]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_retry_gets_the_first_counts_after_a_crash_and_through_a_follower(pair):
     post_update(pair.leader)
     pair.leader.kill()
@@ -93,6 +95,7 @@ def hear_lag(subscriber):
     return step["lagging"]
 
 
+@pytest.mark.slow
 def test_only_subscribers_that_ask_hear_that_a_follower_has_lost_its_leader(pair):
     follower = pair.follow()
     with Subscriber(follower.ws) as asking, Subscriber(follower.ws) as released, Subscriber(follower.ws) as late:

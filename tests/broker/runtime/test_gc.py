@@ -14,6 +14,8 @@ import pytest
 
 from triplewire.broker.runtime.gc import GcFreezePolicy, collect_garbage_periodically, tune_garbage_collector
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def thawed():
@@ -23,7 +25,6 @@ def thawed():
     gc.unfreeze()
 
 
-@pytest.mark.slow
 def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured_step():
     heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(99)
@@ -38,7 +39,6 @@ def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
-@pytest.mark.slow
 def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
     heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(100)
@@ -52,7 +52,6 @@ def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
     assert gc.get_freeze_count() > 0
 
 
-@pytest.mark.slow
 def test_garbage_cycles_are_collected_before_gc_freeze():
     deleted = []
 
@@ -112,7 +111,6 @@ print(resident() - before)
 """
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc is Linux's")
 def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
     kept = {}
@@ -124,7 +122,6 @@ def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
     assert kept["yes"] < 1_000_000 < kept["no"]
 
 
-@pytest.mark.slow
 async def test_periodic_collection_frees_a_cycle_of_long_lived_objects():
     connection, is_freed = asyncio.Event(), asyncio.Event()
     connection.owner = connection

@@ -47,6 +47,8 @@ def test_commands(data, commands):
     assert list_owners(data) == {OWNER}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "arguments",
     ["--data=data --repair --secure", "--data=data --set=store.engine=disk", "--secure --set=security.directory=data"],

@@ -12,6 +12,7 @@ from support.waiting import wait_until
 from triplewire.broker.runtime.threads import THREAD_STACK_BYTES, FairLock, WorkerThreads
 
 
+@pytest.mark.slow
 def test_single_worker_runs_work_in_order():
     workers, done = WorkerThreads(1, "test"), []
     for number in range(1000):

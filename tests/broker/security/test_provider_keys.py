@@ -79,6 +79,7 @@ async def await_background_fetch(keys):
         await keys._fetch_task
 
 
+@pytest.mark.slow
 async def test_keys_are_discovered_and_fetched_once(provider, clock):
     kid, keys = current_kid(provider), keys_for_provider(provider, clock)
     request_count = provider.asked(DISCOVERY), provider.asked(JWKS)
@@ -363,6 +364,7 @@ async def test_short_rsa_key_fails_verification(stub, clock):
         Jws.parse(token).verify(result.key, "RS256")
 
 
+@pytest.mark.slow
 async def test_timeout_covers_the_entire_fetch_from_a_trickling_provider(clock):
 
     writers = set()

@@ -66,7 +66,7 @@ def test_thumbprint_matches_the_example_in_rfc_7638():
 @pytest.mark.parametrize(
     ("pem", "keyword"),
     [
-        (b"no key", "PEM"),
+        (b"no key", None),
         (encode_pem(rsa.generate_private_key(65537, 1024)), "2048"),
         (encode_pem(ec.generate_private_key(ec.SECP384R1())), "P-256"),
         (encode_pem(ed25519.Ed25519PrivateKey.generate()), "P-256"),

@@ -18,6 +18,8 @@ from support.webhooks import WebhookServer
 from triplewire.broker.journal.authors import read_author
 from triplewire.broker.journal.inspection import iter_journal_records
 
+pytestmark = pytest.mark.slow
+
 WARM_SENSOR = "INSERT DATA { :a :limit 30 ; :t 31 ; :at 0 }"
 OPEN_ALARMS = f"{TW} SELECT ?alarm {{ {in_any_graph('?key tw:openAlarm ?alarm')} }}"
 SENSORS = [f"s{number}" for number in range(5)]
@@ -45,6 +47,7 @@ def list_pages(pager):
     return list({request.id: request.body.decode() for request in pager.came}.values())
 
 
+@pytest.mark.promise
 def test_edit_keeps_the_open_alarm_and_a_new_name_needs_a_confirmation(reloadable, outputs, pager, tmp_path):
     broker = reloadable("--data", tmp_path / "data", outputs=outputs)
     update(broker, WARM_SENSOR)
@@ -88,6 +91,7 @@ def test_own_update_with_the_built_in_name_is_kept(reloadable):
     assert rows(broker, "SELECT ?ran { :own :ran ?ran }") == ["true"]
 
 
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("is_union", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_first_acknowledgment_is_stored_beside_its_alarm_and_needs_a_right(tmp_path, is_union):
     permissions = f"""
@@ -148,7 +152,6 @@ def sections(outputs):
     return {"alarms": {"warm": DELAYED | {"for": "1h"}}, "outputs": outputs, "scheduler": {"evaluation_s": 100.0}}
 
 
-@pytest.mark.slow
 @pytest.mark.promise
 def test_kill_repeats_and_loses_no_alarm(reloadable, sections, pager, tmp_path):
     broker = reloadable("--data", tmp_path / "data", **sections)
@@ -161,7 +164,6 @@ def test_kill_repeats_and_loses_no_alarm(reloadable, sections, pager, tmp_path):
     check_alarms_across_a_kill(broker, pager, restart)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_takeover_on_kafka_repeats_and_loses_no_alarm(kafka, sections, pager, tmp_path):
     write_settings(tmp_path / "broker.toml", sections | {"sparql": {"prefixes": {"": EX}}})

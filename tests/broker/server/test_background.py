@@ -38,6 +38,7 @@ class FlakyStore:
         self.synced.set()
 
 
+@pytest.mark.slow
 async def test_periodic_store_sync_keeps_running_after_errors_and_logs_each_once(caplog):
     store, health_checked = FlakyStore(), asyncio.Event()
     async with run_periodic_tasks(Supervisor(), store, 0.02, health_checked.set):

@@ -89,7 +89,6 @@ def serve(tmp_path):
     return run
 
 
-@pytest.mark.smoke
 async def test_start_raises_the_alarms_of_the_stop_and_no_others(serve, mosquitto, pager):
     sections = build_settings(f"mqtt://127.0.0.1:{mosquitto.port}/sensors/+", pager)
     async with serve(sections, STOP_S) as broker:
@@ -125,6 +124,7 @@ async def stopped_site(request, serve, feed, pager):
     return sections
 
 
+@pytest.mark.slow
 async def test_start_without_the_server_reports_a_dead_sensor_after_the_limit(serve, stopped_site, pager):
     stopped_site["inputs"]["sensors"]["url"] = pager.url  # refuses GET
     async with serve(stopped_site | {"connectors": {"catch_up_s": 0.1}}) as broker:
@@ -132,11 +132,13 @@ async def test_start_without_the_server_reports_a_dead_sensor_after_the_limit(se
         assert not read_input(broker)["caught_up"]
 
 
+@pytest.mark.slow
 async def test_start_without_inputs_does_not_wait(serve, stopped_site, pager):
     async with serve(stopped_site | {"inputs": {}, "connectors": {"catch_up_s": 3600}}):
         await until(lambda: "silent: dying" in list_pages(pager))
 
 
+@pytest.mark.slow
 async def test_stop_before_the_inputs_have_caught_up_keeps_the_held_time(serve, stopped_site, feed, pager):
     unreachable = stopped_site["inputs"]["sensors"] | {"url": pager.url}
     async with serve(stopped_site | {"inputs": {"sensors": unreachable}}):
@@ -147,6 +149,8 @@ async def test_stop_before_the_inputs_have_caught_up_keeps_the_held_time(serve, 
     assert list_pages(pager) == ["silent: dying"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_first_start_after_an_upgrade_continues_from_the_saved_clock(serve, stopped_site, feed, pager, tmp_path):
     path = tmp_path / "data" / "clock.json"
     state = json.loads(path.read_text())
@@ -158,6 +162,7 @@ async def test_first_start_after_an_upgrade_continues_from_the_saved_clock(serve
     assert list_pages(pager) == ["silent: dying"]
 
 
+@pytest.mark.slow
 async def test_running_broker_saves_the_time_of_a_page_for_the_case_of_a_kill(serve, feed, pager, tmp_path):
     sections = build_settings(feed.url, pager)
     sections["inputs"]["sensors"] |= {"each": "$body"}

@@ -42,7 +42,7 @@ def list_pages(pager):
     return [json.loads(request.body)["text"] for request in pager.came]
 
 
-@pytest.mark.quick
+@pytest.mark.promise
 def test_rejected_page_is_a_problem_until_a_reload_delivers_it(reloadable, settings, pager):
     pager.check = lambda body: 400 if b"cellar" in body else None
     broker = reloadable(**settings)

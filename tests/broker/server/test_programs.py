@@ -61,6 +61,7 @@ def test_process_setup_raises_the_open_file_limit_and_quiets_library_loggers(res
     assert logging.getLogger("httpx").level == logging.WARNING
 
 
+@pytest.mark.slow
 def test_plain_start_imports_no_library_that_only_optional_features_need():
     script = "import sys, triplewire.broker.server.app; print(*{'starlette', 'yaml', 'jwt'} & sys.modules.keys())"
     assert not subprocess.check_output([sys.executable, "-P", "-c", script]).strip()

@@ -12,6 +12,8 @@ from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 from triplewire.gates.http.router import Router
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 PERMISSIONS = """
 [anonymous]
 scopes = ["query", "subscribe"]

@@ -88,6 +88,8 @@ async def wait_until_connected(url, *body_lists):
             bodies.clear()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_relay):
     r1, r2, r3 = [await start_relay(name) for name in ("r1", "r2", "r3")]
     assert (r1.node_name, r1.stream_names) == ("r1", ["news"])
@@ -112,6 +114,7 @@ async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_
         ]
 
 
+@pytest.mark.slow
 async def test_relay_serves_its_health_report_prometheus_metrics_and_list_of_streams(start_relay):
     r1, r2 = await start_relay("r1"), await start_relay("r2")
     async with consume_bodies(get_stream_url(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
@@ -173,6 +176,8 @@ async def test_secured_relay_gives_anonymous_clients_only_the_health_status_and_
         assert error.value.status == 401
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_events_of_a_persistent_stream_survive_a_relay_restart(tracker_url, tmp_path):
     overrides = [
         f"relay.trackers={tracker_url}",

@@ -151,7 +151,6 @@ def test_feed_applies_its_document_again_for_a_new_quantity(reloadable):
         wait_until(lambda: read_present(broker) == {"sensor/a/t": "1", "sensor/a/h": "2"})
 
 
-@pytest.mark.quick
 def test_backfill_leaves_out_what_all_inputs_would_refuse(reloadable, data, tmp_path, monkeypatch, capsys):
     def run(command):
         assert cli.run([*command.split(), "--url", broker.http]) == 0
@@ -196,7 +195,6 @@ def test_points_takes_keys_as_people_write_them_and_warns_of_unknown_ones(reload
     assert "sensor/park" not in warning
 
 
-@pytest.mark.quick
 def test_register_and_logged_uploads_meet_the_input_at_an_id_of_two_parts(reloadable, data, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     broker = reloadable(*data, inputs={"a": RECORDED | {"sensor": "{model}-{id}"}})

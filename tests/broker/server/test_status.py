@@ -9,6 +9,8 @@ from triplewire.broker.config import load
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.server.app import serve_broker
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("method", ["health", "health_problems"])
 async def test_part_that_raises_is_a_problem_until_it_reports_again(monkeypatch, caplog, method):

@@ -243,6 +243,8 @@ def test_splice_replaces_only_the_given_spans(parts, rest):
     assert replace_text_spans(text + rest, changes) == expected + rest
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @given(
     st.lists(
         st.sampled_from(['"', "'", '"""', "'''", "\\", "\n", " ", "a" * 5000, "\\n" * 70, "'x" * 70]),

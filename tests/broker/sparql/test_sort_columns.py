@@ -58,7 +58,8 @@ def draw_update(rng):
     return Update(PREFIX + rng.choice([delete, insert, insert, f"{delete}; {insert}"]))
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("text", SLICED_QUERIES)
 def test_rows_sorted_by_their_keys_equal_the_answer_after_each_update(text):
     rng, query = Random(text), rewrite(text)

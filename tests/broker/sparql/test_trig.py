@@ -46,6 +46,7 @@ def test_update_stores_what_the_sparql_parser_of_oxigraph_stores(update, before)
     assert canonicalize(store.dataset.store) == canonicalize(reference) != set()
 
 
+@pytest.mark.slow
 def test_annotation_blocks_are_right_throughout_a_long_block():
     store = embedded()
     triples = " . ".join(f":x :p {number} ~ :r{number} {{| :q 2 |}} {{| :q 4 |}} ~ []" for number in range(1500))

@@ -28,7 +28,8 @@ from triplewire.broker.wire.results import parse_results
 TRIPLES = f'_:x <{EX}p> "new" .\n_:x <{EX}q> _:x .\n'
 
 
-@pytest.mark.quick_cases(12)
+@pytest.mark.slow
+@pytest.mark.promise_cases(12)
 @pytest.mark.parametrize(
     ("edit", "graph", "created", "values"),
     [

@@ -47,6 +47,7 @@ def query(store, request):
     return sink.getvalue().decode().split()[1:]
 
 
+@pytest.mark.slow
 def test_query_is_planned_again_for_a_store_that_has_grown_or_was_compacted(store):
     assert query(store, SELECT_TRIPLETS) == ["0"]
     add_devices(store)
@@ -55,6 +56,7 @@ def test_query_is_planned_again_for_a_store_that_has_grown_or_was_compacted(stor
     assert query(store, SELECT_TRIPLETS) == [str(TRIPLET_COUNT)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "request_",
     [
@@ -71,7 +73,6 @@ def test_query_is_planned_again_for_a_store_that_has_grown_or_was_compacted(stor
     ],
     ids=["GRAPH", "any graph", "FROM", "merge", "relative IRIs", "parameter"],
 )
-@pytest.mark.quick_cases(3)
 def test_figures_are_those_of_the_graphs_that_the_query_reads(store, request_):
     add_devices(store, graph=":g")
     assert query(store, request_) == [str(TRIPLET_COUNT)]
@@ -87,18 +88,21 @@ def test_order_of_rows_does_not_depend_on_a_hidden_graph(store):
     assert query(store, restricted) == before
 
 
+@pytest.mark.slow
 def test_slow_update_starts_again_when_its_figures_arrive(store):
     add_devices(store)
     delta = update(store, f"INSERT {{ ?s :beside ?t }} WHERE {{ {TRIPLETS} }}")
     assert len(delta.inserted) == 2 * DEVICES
 
 
+@pytest.mark.slow
 def test_later_operation_of_an_update_is_planned_too(store):
     add_devices(store, graph=":g")
     delta = update(store, f"INSERT DATA {{ :a :b :c }} ; WITH :g INSERT {{ ?s :beside ?t }} WHERE {{ {TRIPLETS} }}")
     assert len(delta.inserted) == 1 + 2 * DEVICES
 
 
+@pytest.mark.slow
 def test_update_and_evaluation_on_the_core_do_not_wait_for_a_probe(store):
     add_devices(store, count=200)
     probing_threads = []

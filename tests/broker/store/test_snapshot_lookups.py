@@ -15,11 +15,12 @@ from triplewire.broker.model import Update
 from triplewire.broker.server.stores import open_store
 from triplewire.broker.store import snapshot_lookups
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 NODES = ["<urn:a>", "<urn:b>", "_:c"]
 OBJECTS = [*NODES, "1", "1.0", "1e0", "'1'", "'1'@en", "<<( _:c <urn:p> 1 )>>"]
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("max_undone_quads", [0, 10_000], ids=["in the reader", "in the broker"])
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_snapshot_finds_the_quads_that_the_store_had(engine, max_undone_quads, tmp_path, monkeypatch):

@@ -199,6 +199,7 @@ def test_full_cache_drops_the_least_recently_used_figures(data):
     assert [data.read(pattern).figures is not None for pattern in long_predicates[::19]] == [False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_graphs", [[], ["g0"], [f"x{number}" for number in range(20)]])
 def test_write_checks_few_entries_however_many_graphs_were_queried(data, shared_graphs):
     for number in range(1000, -1, -1):

@@ -24,6 +24,7 @@ from triplewire.broker.telemetry.log_output import (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_blocking", [True, False])
 def test_lines_beyond_the_queue_are_dropped_and_counted_and_the_others_arrive_in_order(caplog, is_blocking):
     read_end, write_end = os.pipe()

@@ -54,6 +54,7 @@ def test_json_log_includes_the_current_trace_id():
     assert copy_context().run(log_in_trace)["trace_id"] == "4bf92f3577b34da6a3ce929d0e0e4736"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["0", "1"])
 def test_broker_and_stream_workers_log_only_json(workers):
     settings = ("--set", "log.format=json", "--set", "log.level=DEBUG", "--set", f"stream.workers={workers}")

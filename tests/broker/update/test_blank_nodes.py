@@ -235,6 +235,8 @@ def test_inferred_triples_about_a_node_do_not_count_as_a_change(graph, is_whole_
         assert broker.quads == quads
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("make_document", [make_forest, make_tangle])
 def test_graph_is_isomorphic_to_each_random_document_and_a_repeat_is_no_change(store, make_document):

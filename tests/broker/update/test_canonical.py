@@ -136,7 +136,7 @@ def test_common_terms_are_canonicalized_without_creating_a_temporary_store(value
     assert canonicalize_quads([quad_with_object(value)]) == [quad_with_object(value)]
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("character", "written", "language"),
     [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],
@@ -148,7 +148,7 @@ def test_literal_length_limit_counts_serialized_bytes_with_quotes_and_escapes(ch
         canonicalize_quads([Quad(P, P, Literal(character * (max_characters + 1), language=language))])
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "made", "isolation"),
     [

@@ -22,6 +22,7 @@ def read_lines(store, graph):
     return list(dump_graph(store, graph, lambda: None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("graph", [DefaultGraph(), G, BlankNode("g")])
 def test_lines_of_several_blocks_are_the_quads_of_the_graph(graph):
     store = pyoxigraph.Store()

@@ -79,6 +79,8 @@ def try_write(broker, write):
     return None
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize(
     "sections", [{}, {"inference": {"rules": ["rdfs-plus"], "graphs": ["*"]}}], ids=["plain", "inference"]
@@ -145,6 +147,7 @@ def test_prepared_quads_need_the_same_rights():
     store.close()
 
 
+@pytest.mark.slow
 def test_prepared_quads_refuse_a_literal_that_is_too_long():
     text = f"<urn:s> <urn:p> {Literal(chr(1) * (TermTooLong.MAX_BYTES // 6 + 10))} .\n"
     with pytest.raises(TermTooLong):

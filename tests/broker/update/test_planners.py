@@ -6,7 +6,6 @@ from random import Random
 
 import pyoxigraph
 import pytest
-from support.examples import slow_after
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
@@ -14,6 +13,8 @@ from triplewire.broker.model import Update
 from triplewire.broker.update.operations import parse_operations
 from triplewire.broker.update.plan import UpdateDeltaBuilder
 from triplewire.broker.update.planners import build_update_planners
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 CONFIG = SparqlConfig()
 UPDATES_PER_SEED = 300
@@ -59,7 +60,7 @@ def summarize_delta(delta):
     )
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(3)))
+@pytest.mark.parametrize("seed", range(3))
 def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_planning(seed):
     rng, store = Random(seed), pyoxigraph.Store()
     planners = build_update_planners(CONFIG, LimitsConfig())

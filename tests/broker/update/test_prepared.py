@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
-from support.examples import slow_after
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import BrokerError
@@ -197,7 +196,9 @@ def compare_with_general_planner(seed):
     return outcomes
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(10)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(10))
 def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     outcomes = compare_with_general_planner(seed)
     assert outcomes["accepted"] > EXAMPLES_PER_SEED * 0.3
@@ -206,7 +207,9 @@ def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     assert outcomes["refused"] > 20
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(10, 13)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(10, 13))
 def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypatch, seed):
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 1)
     assert compare_with_general_planner(seed)["changed"] > EXAMPLES_PER_SEED * 0.2
@@ -303,7 +306,7 @@ def test_lookups_start_at_the_rare_constant_in_any_order_of_the_patterns(pattern
     assert delta.inserted == {Quad(quad.subject, quad.predicate, Literal(99)) for quad in delta.deleted}
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_rows", [False, True])
 def test_budget_grows_with_the_request(has_rows):
     operation = "DELETE {{ ?s e:value ?v }} WHERE {{ VALUES ?id {{ {} }} ?s e:id ?id ; a ?c ; e:kind ?k ; e:value ?v }}"

@@ -13,6 +13,8 @@ from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.snapshots import plan_snapshot
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 PREFIXES = {"": "urn:x:"}
 BEFORE = [
     "CLEAR SILENT GRAPH :g",

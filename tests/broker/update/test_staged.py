@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pyoxigraph
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
@@ -95,6 +96,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
 
 
 TestStagedChangesMatchACopy = StagedChangesMatchACopy.TestCase
+TestStagedChangesMatchACopy.pytestmark = [pytest.mark.slow, pytest.mark.promise]
 TestStagedChangesMatchACopy.settings = examples(150)
 
 
@@ -134,6 +136,8 @@ def test_deleting_a_noncanonical_literal_removes_its_stored_canonical_form():
     assert staged.build_delta().deleted == {Quad(S, P, Literal(1))}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_staged_changes_in_large_quad_sets_equal_those_of_writing_to_a_copy_of_the_store(monkeypatch):
     use_lines_for_few_quads(monkeypatch)
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)

@@ -210,7 +210,8 @@ def draw_update(rng, broker):
     return " ; ".join(rng.choices([*edits * 20, *small_edits * 4, *operations], k=rng.choice([1, 1, 2])))
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("seed", range(max(4, examples(300) // 5)))
 def test_reports_follow_the_definition_after_each_random_edit(tmp_path, seed):

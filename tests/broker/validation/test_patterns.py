@@ -66,7 +66,8 @@ def test_only_a_match_that_may_be_slow_leaves_the_event_loop(tmp_path):
         assert broker.core.try_update_inline(Update(f"INSERT DATA {{ :s :name '{'a' * 300}' }}")) is None
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_long_match_ends_at_the_time_limit(tmp_path, engine):
     text = "".join(Random(0).choices("ab", k=900_000))  # minutes of work

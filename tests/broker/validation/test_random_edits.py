@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 from pyoxigraph import NamedNode
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.shape_generation import COMPONENTS, PATH_KINDS, TARGET_KINDS, ShapeGenerator, draw_edit, draw_triple
 from support.stores import EX
 from support.validation import ValidatingBroker, parse_turtle, summarize_results, to_rdflib, validate_with_pyshacl
@@ -15,7 +15,7 @@ from support.validation import ValidatingBroker, parse_turtle, summarize_results
 from triplewire.broker.errors import StoreError, ValidationFailed
 from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 
-pytestmark = pytest.mark.hypothesis
+pytestmark = [pytest.mark.slow, pytest.mark.hypothesis]
 
 GRAPH = NamedNode(f"{EX}g")
 KINDS = list(product([None, *PATH_KINDS], TARGET_KINDS))
@@ -26,7 +26,7 @@ def fill(broker, rng, graph=""):
     broker.update(f"INSERT DATA {{ GRAPH {graph} {{ {triples} }} }}" if graph else f"INSERT DATA {{ {triples} }}")
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("component", COMPONENTS)
 def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     """The examples continue until the component has had a result. The path kinds and the target kinds take turns."""
@@ -50,7 +50,8 @@ def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     pytest.fail("the component never had a result")
 
 
-@pytest.mark.parametrize("seed", slow_after(2, range(max(4, examples(300) // 3))))
+@pytest.mark.promise_cases(4)
+@pytest.mark.parametrize("seed", range(max(4, examples(300) // 3)))
 def test_reports_need_no_correction_after_recursive_shapes_inference_refusals_and_failed_writes(tmp_path, seed):
     rng = Random(seed)
     shapes = ShapeGenerator(rng, is_recursive=True).generate("node", *rng.choice(KINDS))

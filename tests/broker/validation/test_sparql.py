@@ -70,6 +70,8 @@ def test_results_are_written_before_the_update_is_answered(tmp_path):
         assert broker.quads == empty
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("query", "focus_nodes"),
     [
@@ -147,6 +149,7 @@ def test_severity_and_deactivation(tmp_path):
         assert (broker.health["warnings"], broker.health["violations"]) == (2, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "part",
     [
@@ -375,6 +378,7 @@ def test_failed_query_is_reported_and_retried(tmp_path):
         assert broker.select(f"SELECT ?value {{ GRAPH {REPORT_GRAPH} {{ ?result sh:value ?value }} }}") == ["31"]
 
 
+@pytest.mark.slow
 def test_report_is_pending_while_a_background_evaluation_is_outstanding(tmp_path):
     with Broker(tmp_path, HOT_SHAPE, scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
@@ -401,6 +405,7 @@ def test_results_follow_inference_retention_and_the_clock(tmp_path):
         assert counts == [0, 1, 0]
 
 
+@pytest.mark.slow
 def test_trigger_reacts_to_a_result_and_a_loop_through_the_report_is_stopped(tmp_path):
     in_report = f"GRAPH {REPORT_GRAPH} {{ ?result sh:focusNode ?s ; sh:value ?t }}"
     update = f"""DELETE {{ ?s :temperature ?t }} INSERT {{ ?s :temperature ?new }}

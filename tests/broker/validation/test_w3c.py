@@ -51,6 +51,8 @@ def test_suite_is_complete():
     assert len(CASES) >= 98 + 17
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "case",
     [

@@ -10,6 +10,8 @@ from support.running import RunningBroker
 
 from triplewire.clients import SparqlClient
 
+pytestmark = pytest.mark.slow
+
 TEXT = "\ra\r\nb\r" * 5000
 REQUESTS = [
     ("/query", {"query": "SELECT ?o { ?s ?p ?o }"}, "application/sparql-results+xml"),

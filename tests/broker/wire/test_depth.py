@@ -197,6 +197,8 @@ def test_json_deeper_than_limit_is_rejected(build):
         parse_untrusted_json(build(MAX_JSON_DEPTH + 1))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "text",
     [

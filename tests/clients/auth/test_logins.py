@@ -136,6 +136,7 @@ def remove_address_key():
     default_credentials_path().write_text(json.dumps(document))
 
 
+@pytest.mark.slow
 def test_other_broker_issues_tokens_while_the_first_is_down(broker, relay):
     log_in(relay.url).register()
     relay.stop()
@@ -218,6 +219,8 @@ def test_user_can_vouch_for_a_broker_once(broker, relay):
     assert list_homes() == [f"{relay.url}/oauth/token"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("has_key", [True, False])
 @pytest.mark.parametrize("asks_for_address_of_broker", [True, False])
 def test_impostor_that_claims_the_issuer_gets_neither_secret_nor_token(
@@ -264,6 +267,8 @@ def test_only_an_administrator_gets_a_signature_for_a_follower(secured):
     assert [secured.http.post("/oauth/address", data=form, headers=h).status_code for h in headers] == [401, 403, 200]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_identity_works_at_a_follower_which_never_gets_the_secret(broker, follower):
     log_in(broker).register()
     urls = []
@@ -296,6 +301,7 @@ def test_follower_cannot_end_a_login_while_its_leader_is_down(follower, relay):
         log_in(f"{relay.url},{follower}").token()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -321,6 +327,7 @@ def test_command_uses_a_listed_broker_that_is_up(broker, relay, command, tmp_pat
     assert run([*command, "--url", f"{relay.url},{broker}", "--identity", "admin"]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     ["reload", "status", "top", "connectors list readings", "journal republish", "archive write --out archive"],

@@ -41,6 +41,8 @@ def generate_dump(random):
     return quads
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_lines_select_the_same_quads_as_the_markers_of_parsed_quads():
     for seed in range(examples(1000)):

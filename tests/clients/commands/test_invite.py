@@ -13,6 +13,8 @@ def credentials_file(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_administrator_invites_lists_and_revokes_over_the_network(tmp_path, capsys):
     with SecuredBroker(tmp_path) as secured:
         url = "--url", secured.running.https, "--ca", str(secured.authority.ca)
@@ -45,6 +47,8 @@ def test_without_a_permissions_file_only_the_owner_registers_clients_that_do_all
         assert run(["invitations", *client]) == EXIT_REFUSED
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_invite_warns_of_a_role_that_reaches_the_own_graphs_of_all_users(tmp_path, capsys):
     with SecuredBroker(tmp_path, permissions='[groups.viewer]\nread = ["self"]') as secured:
         owner = "--url", secured.running.http, "--data", str(secured.security_directory)

@@ -23,6 +23,7 @@ EXAMPLES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format_name", RDF_FORMATS)
 def test_warning_is_given_if_the_store_changes_or_cannot_compare_a_literal(tmp_path, format_name):
     file = tmp_path / "data"

@@ -35,6 +35,7 @@ def trig_file(tmp_path):
     return tmp_path / "a.trig"
 
 
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(3, range(20)))
 def test_load_gives_the_same_dataset_as_insert_data(empty_broker, tmp_path, seed):
     random = Random(seed)
@@ -113,6 +114,7 @@ def test_remote_store_gets_one_blank_node_for_all_graphs(oxigraph, trig_file):
         broker.stop()
 
 
+@pytest.mark.slow
 def test_document_that_is_too_large_for_one_request_can_be_loaded(tmp_path):
     document = "".join(f"<a:s> <a:p> <a:{number}> <a:g{number % 2}> .\n" for number in range(100))
     (tmp_path / "a.nq").write_text(document)

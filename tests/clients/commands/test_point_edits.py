@@ -38,6 +38,7 @@ def run(url, capsys):
     return lambda *arguments: (cli.run(["points", "--url", url, *arguments]), capsys.readouterr().out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "remaining"),
     [(["--delete", "--from", "2020-01-01 02:00", "--below", "4"], [0, 1, 4, 5]), (["--rename-to", "urn:new"], [])],

@@ -33,7 +33,7 @@ def read_last_column(output):
     return [line.split("\t")[-1] for line in output.splitlines()[1:]]
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
 @pytest.mark.parametrize("format_", ["json", "xml", "csv", "tsv"])
 @pytest.mark.parametrize("parameters", [{}, {"key": "urn:nothing"}, {"every": "PT1H"}])
 def test_pages_are_joined_into_the_document_that_the_broker_gives_in_one(recording, run, format_, parameters):

@@ -24,6 +24,8 @@ def validate(directory, shapes, data, *options):
     return cli.run(["validate", "--shapes", write_shapes(directory, shapes), str(directory / "data.trig"), *options])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("shapes", "data", "options", "exit_code"),
     [

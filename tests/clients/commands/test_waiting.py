@@ -93,7 +93,7 @@ def run_without_response(monkeypatch, short_intervals):
     return run
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [UPDATE, SUBSCRIBE, *READS, ["reload"]], ids=lambda words: words[0])
 def test_command_waits_for_a_busy_broker_and_says_so(broker, run_while_busy, capfd, arguments):
     assert run_while_busy(broker, [*arguments, "--url", broker.http]) == 0
@@ -115,6 +115,7 @@ def test_login_waits_for_the_tls_handshake_of_a_busy_broker(run_while_busy, tmp_
         assert run_while_busy(secured.running, ["login", *options]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [UPDATE, ["reload"], ["connectors", "retry", "x"], *READS, SUBSCRIBE, ["status"], ["top"], ["undo", "1"]],
@@ -138,6 +139,7 @@ def test_invalid_timeout_is_a_usage_error(value):
     assert cli.run(["query", "ASK {}", f"--timeout={value}"]) == cli.EXIT_USAGE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [UPDATE, SUBSCRIBE, ["reload"]], ids=lambda words: words[0])
 def test_wait_ends_when_the_brokers_machine_is_gone(run_without_response, monkeypatch, arguments):
     monkeypatch.setattr(waiting, "MAX_UNREACHABLE_S", 0.1)

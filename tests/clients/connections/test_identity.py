@@ -56,6 +56,8 @@ def registered(secure):
     return register
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_registered_identity_can_query_and_subscribe(secure, registered):
     broker, settings = secure
     ann = registered("Ann")

@@ -39,6 +39,7 @@ async def append_all(app, items):
     return await asyncio.gather(*(app.update(APPEND, item=item) for item in items))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("http", "websockets"), [(True, True), (True, False), (False, True)])
 async def test_silent_connections_are_replaced(proxy, settings, http, websockets):
     async with connect(proxy.url, settings=settings) as app, app.live(ITEMS) as live:
@@ -137,6 +138,7 @@ async def test_update_that_is_cancelled_while_its_request_is_prepared_is_never_a
         assert list_items(await app.query(ITEMS)) == [1]
 
 
+@pytest.mark.slow
 async def test_update_that_has_left_stays_unsaved_after_its_time_limit(proxy):
     async with connect(proxy.url) as app:
         await app.query(ITEMS)

@@ -105,6 +105,7 @@ def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("restarts", [5, pytest.param(20, marks=pytest.mark.soak)])
 def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_path, restarts):
     rng = random.Random(25)

@@ -23,6 +23,7 @@ def test_numbers_become_the_texts_that_older_pages_require():
     assert result.dashboard["tiles"][1]["options"] == {"decimals": "0", "warnBelow": "-1e-7", "warnAbove": "20"}
 
 
+@pytest.mark.slow
 def test_formatted_file_is_read_back_and_formatted_unchanged():
     dashboards = [result.dashboard for result in map(check_file, generate_files(1000)) if not result.errors]
     assert len(dashboards) > 100

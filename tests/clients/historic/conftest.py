@@ -33,5 +33,5 @@ def commands_share_session(spark, tmp_path, monkeypatch):
 def pytest_collection_modifyitems(items):
     """Mark the tests that use the `spark` fixture as slow, because each Spark job takes seconds."""
     for item in items:
-        if "spark" in item.fixturenames and not item.get_closest_marker("smoke"):
+        if "spark" in item.fixturenames and not item.get_closest_marker("quick"):
             item.add_marker("slow")

@@ -40,6 +40,8 @@ def build_frame(key, values):
     return pd.DataFrame({"key": key, "time": pd.date_range(START, periods=len(values), freq="h"), "value": values})
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_points_of_all_chunks_equal_the_frame(broker, key, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 70)
     monkeypatch.setattr("triplewire.clients.historic.point_frames._ROWS_PER_SLICE", 30)

@@ -13,6 +13,8 @@ from support.examples import slow_after
 from tests.support.agents import connect_over_http, connect_over_stdio, run_mcp_server
 from tests.support.running import RunningBroker
 
+pytestmark = pytest.mark.slow
+
 VALUES = "SELECT ?v WHERE { <http://x/a> <http://x/value> ?v }"
 
 
@@ -68,6 +70,7 @@ async def next_resource_update(stream):
         return await anext(aiter(stream))
 
 
+@pytest.mark.promise_cases(1)
 async def test_mcp_client_can_update_query_and_subscribe_and_is_notified_of_changed_results(either):
     async with either() as agent:
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 1 }")
@@ -112,7 +115,6 @@ async def test_read_subscription_waits_for_next_change(connected):
 
 
 @pytest.mark.filterwarnings("ignore:resources/(un)?subscribe is removed")
-@pytest.mark.slow
 async def test_client_of_older_mcp_protocol_version_receives_resource_update_notifications(either):
     recorded: asyncio.Queue = asyncio.Queue()
     async with either(mode="legacy", message_handler=recorded.put) as agent:
@@ -212,7 +214,6 @@ async def test_explain_tool_returns_evaluation_strategy_and_triple_patterns_of_a
         assert explanation["followed"].startswith("one pattern")
 
 
-@pytest.mark.slow
 async def test_read_only_server_has_no_update_tool(options):
     async with connect_over_stdio(*options, "--read-only") as agent:
         names = [tool.name for tool in (await agent.client.list_tools()).tools]
@@ -221,7 +222,6 @@ async def test_read_only_server_has_no_update_tool(options):
         assert "there is no tool 'update'" in await agent.refused("update", sparql="CLEAR ALL")
 
 
-@pytest.mark.slow
 async def test_limits_on_subscriptions_rows_and_bytes_are_enforced(options):
     limits = ("subscriptions=2", "subscription_rows=3", "sparql_bytes=200", "answer_bytes=60")
     async with connect_over_stdio(*options, *(part for limit in limits for part in ("--set", limit))) as agent:

@@ -13,6 +13,8 @@ import pytest
 from tests.support.agents import PROGRAM, run_mcp_server
 from triplewire.clients.mcp.serving import McpListenAddress, is_loopback
 
+pytestmark = pytest.mark.slow
+
 PING_REQUEST = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
 HEADERS = {"Accept": "application/json, text/event-stream", "Content-Type": "application/json"}
 
@@ -39,6 +41,7 @@ def status(url, version="2026-07-28", **headers):
     ).status_code
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("version", ["2026-07-28", "2025-11-25"])
 def test_unknown_host_or_origin_header_is_refused(url, version):
     """This prevents DNS rebinding."""
@@ -53,7 +56,6 @@ def test_unknown_host_or_origin_header_is_refused(url, version):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.slow
 def test_signal_ends_stdio_server_with_status_0(number):
     command = [sys.executable, *PROGRAM, "--url", "http://localhost:1"]
     parameters = {
@@ -70,11 +72,13 @@ def test_signal_ends_stdio_server_with_status_0(number):
         assert process.wait(30) == 0
 
 
+@pytest.mark.promise
 def test_oversized_request_gets_413(url):
     answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS, timeout=30)
     assert answer.status_code == 413
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("host", "expected"),
     [
@@ -92,6 +96,7 @@ def test_only_loopback_addresses_and_localhost_are_loopback(host, expected):
     assert is_loopback(host) is expected
 
 
+@pytest.mark.promise
 def test_server_bound_to_all_interfaces_allows_only_configured_host_headers():
     security = McpListenAddress("0.0.0.0", 1, ("agents.example",)).build_security_settings()
     assert security.allowed_hosts == ["agents.example"]

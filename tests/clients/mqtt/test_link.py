@@ -162,6 +162,7 @@ async def test_subscriber_retries_connecting_until_mqtt_server_is_available(mosq
         await asyncio.wait_for(link.connected_event.wait(), 30)
 
 
+@pytest.mark.slow
 async def test_silent_server_times_out_and_is_retried(caplog):
     with socket.create_server(("127.0.0.1", 0)) as server:
         settings = MqttSettings(host="127.0.0.1", port=server.getsockname()[1])

@@ -20,6 +20,8 @@ def list_cells(column):
     return [None if cell is pd.NA else cell for cell in column]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_frame_has_the_points_of_all_pages_in_typed_columns(recording):
     frame = points(recording.leader, "observations", key=KEYS)
 

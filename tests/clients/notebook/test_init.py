@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 import triplewire.clients.notebook
 
 
@@ -13,6 +15,7 @@ def test_exported_names_are_sorted_and_documented():
     assert all(getattr(triplewire.clients.notebook, name).__doc__ for name in names)
 
 
+@pytest.mark.slow
 def test_import_without_pandas_fails_with_hint_to_install_the_notebook_extra():
     script = "import sys; sys.modules['pandas'] = None; import triplewire.clients.notebook"
 

@@ -38,6 +38,7 @@ def test_numeric_series_are_lines_with_legend():
     assert plot(series("a"))[1].get_legend() is not None
 
 
+@pytest.mark.slow
 def test_timestamp_series_use_date_axis():
     figure, axes = plot(series(x=("2026-05-04", "2026-05-05"), dtype="datetime64[us]"))
     render_png(figure)

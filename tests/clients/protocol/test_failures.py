@@ -57,6 +57,7 @@ def test_update_is_repeated_with_its_key_if_the_brokers_backend_has_failed(broke
         assert proxy.faults == [fault]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", PROXY_FAULTS)
 def test_reads_are_retried_after_a_proxys_error(broker, fault):
     with open_proxy(broker, *[fault] * 10) as proxy, connect(proxy.url, settings=FAST) as app:
@@ -103,6 +104,7 @@ def test_update_without_a_key_is_not_repeated_if_it_may_have_been_applied(broker
         client.update("INSERT DATA {}")
 
 
+@pytest.mark.slow
 def test_javascript_retries_a_read_after_a_proxys_error_but_not_after_the_brokers_timeout(broker):
     faults = [build_brokers_error(504, "timeout"), Fault(502), *PROXY_FAULTS]
     with open_proxy(broker, *faults) as proxy:

@@ -42,6 +42,7 @@ def to_tuples(rows):
     return [tuple(row.values()) for row in rows]
 
 
+@pytest.mark.slow
 def test_histories_are_listed_with_their_keys_and_times(recording, open_client):
     with open_client(recording.leader) as client:
         histories = {history.name: history for history in client.histories()}

@@ -104,6 +104,7 @@ class Trickle(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield b"x"
 
 
+@pytest.mark.slow
 async def test_trickling_error_body_is_read_up_to_time_limit(runs):
     seen = []
 
@@ -154,6 +155,7 @@ def test_stream_that_stays_silent_beyond_the_idle_timeout_raises_connection_lost
         run(flow(), None, settings)
 
 
+@pytest.mark.slow
 async def test_per_request_response_timeout_overrides_timeouts_in_settings(runs):
     settings = StreamSettings(timeout_s=3600, silence_s=3600)
     with FakeTracker() as server:

@@ -133,6 +133,7 @@ def kind(request):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 def test_consumer_loses_no_events_when_relays_are_killed(kind):
     with LoneStream() as one, LoneStream() as two, LoneStream() as three:
         relays = {"one": one, "two": two, "three": three}
@@ -200,6 +201,7 @@ def deliver_first_item(stream, followed):
     wait_until(lambda: followed.items or stream.send(encode_event(item)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silence", ["closed", "silent", "busy"])
 def test_consumer_reconnects_directly_to_its_previous_relay_if_the_tracker_fails(kind, silence):
     settings = replace(QUICK, tracker_s=0.5) if silence == "silent" else QUICK
@@ -269,6 +271,7 @@ def test_relays_are_retried_after_all_failed_once(kind):
         assert [asked.get("avoid") for asked in tracker.asked] == [None, "r1", "r2", None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [401, 403, 404])
 def test_consumer_leaves_refusing_relay_and_fails_if_all_refuse(kind, status):
     with FakeStream() as one, FakeStream() as two:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from itertools import count
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
@@ -187,6 +188,8 @@ def test_moving_consumer_gets_each_event_exactly_once(items, delays, begin, move
         assert in_order(here.got)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(3.0, 30.0))
 def test_busy_stream_is_delivered_exactly_across_moves(delays, seed, moved_at):
@@ -203,6 +206,8 @@ def test_busy_stream_is_delivered_exactly_across_moves(delays, seed, moved_at):
     assert gaps == []
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None)
 @given(
     st.tuples(delays_of, delays_of, delays_of),
@@ -227,6 +232,8 @@ def test_no_events_are_lost_if_relays_die_during_replay(delays, seed, deaths):
     assert gaps == []
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.integers(60, 250))
 def test_small_id_memory_shortens_overlap_without_duplicates(delays, seed, remembered):
@@ -243,6 +250,8 @@ def test_small_id_memory_shortens_overlap_without_duplicates(delays, seed, remem
     assert here.replayed[1] <= 2 * remembered
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(0.0, 1.5))
 def test_events_lost_with_a_relay_do_not_affect_other_events(delays, seed, alone_s):
@@ -267,6 +276,8 @@ def events_with_stalled_publisher(seed, since):
     return items, {n for n, (at, publisher) in enumerate(items) if publisher == 0 and at > since}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(5.0, 50.0))
 def test_events_of_stalled_publisher_are_fetched_from_next_relay(delays, seed, since):
@@ -282,6 +293,8 @@ def test_events_of_stalled_publisher_are_fetched_from_next_relay(delays, seed, s
     assert gaps == []
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32))
 def test_gap_is_reported_if_next_relay_evicted_stalled_events(delays, seed):

@@ -1,6 +1,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from triplewire.clients import streams
 
 
@@ -9,6 +11,7 @@ def test_public_names_are_sorted_and_documented():
     assert all(getattr(streams, name).__doc__ for name in streams.__all__)
 
 
+@pytest.mark.slow
 def test_importing_stream_clients_loads_no_server_code():
     code = (
         "import sys, triplewire.clients.streams;"

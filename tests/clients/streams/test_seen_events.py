@@ -118,6 +118,7 @@ def test_notice_of_missing_events_is_remembered_but_never_chosen_to_resume_from(
     assert "gap" not in seen
 
 
+@pytest.mark.slow
 def test_default_number_of_remembered_ids_covers_the_replay_period_at_653_events_per_second():
     """This is the fastest stream that was measured."""
     settings = StreamSettings()

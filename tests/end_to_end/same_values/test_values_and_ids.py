@@ -201,6 +201,8 @@ def test_values_that_an_input_and_an_import_read_differently(engine, tmp_path):
     assert_values(scaled, [case[::2] for case in cases])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(("factor", "offset"), [("1/3600", "0"), ("-0.125", "40.5"), ("5/9", "-160/9"), ("1/2", "0")])
 def test_conversions_equal_those_of_fractions(engine, tmp_path, factor, offset):
     random = Random(factor)

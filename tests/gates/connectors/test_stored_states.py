@@ -36,6 +36,8 @@ async def create_session(run_connectors, mosquitto, **inputs):
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("mistake", ["name", "name and topic", "directory", "client_id"])
 async def test_remedy_for_orphaned_input_state_applies_each_waiting_message_once(
     run_connectors, mosquitto, sensors, readings, tmp_path, *, mistake

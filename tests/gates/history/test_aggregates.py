@@ -101,6 +101,7 @@ def test_fill_adds_the_point_that_holds_at_the_start_once(broker):
     assert values == ["3", "5", "7"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("parameters", [{}, {"limit": 10}, {"combine": "sum"}])
 def test_too_many_filled_intervals_get_413_with_an_interval_that_fits(broker, parameters):
     observe(broker, ("old", hour(0), 1))
@@ -209,6 +210,8 @@ def test_keys_query_with_too_many_rows_gets_413(broker):
     assert HTTP.post(f"{broker.http}/history/values/query", data={"keys": keys}).status_code == 413
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_keys_query_sees_only_the_graphs_that_the_client_may_read(tmp_path):
     arguments = history_arguments("values", "SELECT ?s ?v { GRAPH <g> { ?s :value ?v } }")
     settings = [argument.removeprefix("--set=") for argument in arguments]

@@ -19,6 +19,8 @@ def parse(text, *, is_csv=False):
     return BackfillParser(["key"], has_time=True, is_csv=is_csv).parse(text.encode())
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_numbers_become_the_terms_that_the_dataset_would_have():
     rng = random.Random(1)
     cells = [f'"18446744073709551615"^^<{XSD}unsignedLong>', f'"NaN"^^<{XSD}double>', "true", '"a\\tb"@en', "1e3"]
@@ -60,6 +62,7 @@ def test_bad_row_is_refused_with_its_line(row):
         parse(f"{HEADER}<urn:a>\t2020-01-01\t1\n{row}\n")
 
 
+@pytest.mark.slow
 def test_wrong_header_and_too_many_rows_are_refused():
     for text in ("", "?key\t?time\t?mean\n"):
         with pytest.raises(MalformedRequest, match="line 1"):

@@ -57,6 +57,8 @@ def test_removing_the_old_value_after_inserting_the_new_one_leaves_no_gap(broker
     assert read_values(broker, key=f"{EX}two") == [("two", "1"), ("two", "2")]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("format_", [QueryResultsFormat.JSON, QueryResultsFormat.XML, QueryResultsFormat.TSV])
 def test_values_come_back_as_the_terms_that_a_query_returns(broker, format_):
     sensor = f"term-{format_.file_extension}"
@@ -256,6 +258,8 @@ def test_broker_without_histories_lists_none():
         broker.stop()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_client_reads_only_the_histories_of_whose_graphs_it_may_read_all(tmp_path):
     patterns = {
         "permitted": "GRAPH <g> { ?s :value ?v }",
@@ -303,6 +307,7 @@ app.mount("/tw", broker)
             assert read_values(SimpleNamespace(http=http)) == [("a", "1")]
 
 
+@pytest.mark.slow
 def test_read_that_takes_too_long_gets_504(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path), "--set=limits.query_s=1e-9", *VALUES, memory=False)
     try:

@@ -11,6 +11,8 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.history.backfill_rows import BackfillParser
 from triplewire.gates.history.plain_rows import parse_plain_rows
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 COLUMNS = ["a", "b", "time", "value"]
 HEADER = "?a\t?b\t?time\t?value\n"
 ODD_CELLS = ["", "\n", "1\t2", "1\r", "word", "2021-02-30T00:00:00Z", "0001-01-01T00:00:00Z", "2021-01-01", "1.50"]

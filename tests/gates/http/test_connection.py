@@ -194,6 +194,8 @@ def test_url_up_to_64_kib_is_accepted_and_a_longer_one_gets_414(broker):
     assert "POST" in json.loads(body)["error_description"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_client_with_incomplete_headers_is_disconnected_after_the_header_timeout(short_timeout_broker):
     with (
         RawHttpConnection(short_timeout_broker.http) as silent,
@@ -211,6 +213,8 @@ def test_incomplete_body_gets_504_after_the_body_timeout(short_timeout_broker):
     assert "http.body_timeout_s" in json.loads(body)["error_description"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_client_that_keeps_sending_a_rejected_body_slowly_is_disconnected(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         raw.send(POST, "Content-Length: 99999999999\r\n\r\nASK")
@@ -240,6 +244,7 @@ def test_half_sent_request_does_not_block_shutdown(fresh_broker):
     fresh_broker.stop()
 
 
+@pytest.mark.slow
 def test_idle_connection_is_closed_after_the_keep_alive_timeout(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         raw.send(HEALTH)
@@ -399,6 +404,7 @@ def test_http_1_0_request_gets_no_interim_response(broker):
         assert raw.line().split()[1] == b"200"
 
 
+@pytest.mark.slow
 def test_connection_closes_only_if_the_response_precedes_an_expected_body(broker):
     head = f"{POST}Expect: 100-continue\r\nContent-Length: 6\r\n\r\n"
     with RawHttpConnection(broker.http) as raw:

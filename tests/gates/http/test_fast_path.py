@@ -11,7 +11,6 @@ from urllib.parse import quote
 
 import pytest
 import uvicorn
-from support.examples import slow_after
 from support.loop_control import run_ready_tasks
 from uvicorn.server import ServerState
 
@@ -23,6 +22,8 @@ from triplewire.broker.server.wiring import Broker
 from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
 from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 # `#` stands for a random digit, so that requests with equal heads have different bodies.
 QUERIES = [
@@ -123,7 +124,7 @@ async def run_random_requests(seed: int, *, has_fast_path: bool):
     return exchanges, len(asgi_paths)
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(3)))
+@pytest.mark.parametrize("seed", range(3))
 async def test_fast_path_responds_like_the_general_path(seed):
     expected, general_asgi_calls = await run_random_requests(seed, has_fast_path=False)
     actual, fast_asgi_calls = await run_random_requests(seed, has_fast_path=True)

@@ -68,6 +68,8 @@ def query_values(raw: RawHttpConnection) -> list[str]:
     return sorted(row["v"]["value"] for row in json.loads(body)["results"]["bindings"])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_every_update_that_repeats_cached_http_headers_is_applied(raw):
     for number in range(10):
         raw.send(build_post("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
@@ -75,6 +77,8 @@ def test_every_update_that_repeats_cached_http_headers_is_applied(raw):
         assert query_values(raw) == [str(each) for each in range(number + 1)]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_split_and_pipelined_requests_that_repeat_cached_http_headers_are_served(raw):
     whole = build_post("/update", "INSERT DATA { <urn:s> <urn:p> 1 }")
     for _ in range(2):
@@ -159,6 +163,7 @@ def send_slow_update(raw: RawHttpConnection) -> None:
     time.sleep(0.1)
 
 
+@pytest.mark.slow
 def test_pipelined_requests_are_answered_only_after_the_slow_update_before_them(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         send_slow_update(raw)
@@ -169,6 +174,7 @@ def test_pipelined_requests_are_answered_only_after_the_slow_update_before_them(
         assert query_values(raw) == ["0", "1", "2"]
 
 
+@pytest.mark.slow
 def test_disconnect_during_a_pending_response_does_not_affect_other_clients(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         with RawHttpConnection(short_timeout_broker.http) as other:

@@ -113,6 +113,8 @@ def send_repeatedly(connection, credentials, sparql=INSERT):
 # Names and secrets
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(("method", "path", "options"), WRITES)
 def test_write_is_challenged_and_then_accepted_with_a_password(secured, method, path, options):
     refusal = secured.http.request(method, path, **options)
@@ -128,6 +130,8 @@ def test_challenge_also_offers_bearer_except_to_jena(secured, user_agent, offers
     assert ("Bearer" in challenge) is offers_bearer
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_setting_gives_only_java_clients_the_bearer_challenge_alone(tmp_path):
     with SecuredBroker(tmp_path, "security.java_challenge=bearer") as secured:
         for user_agent in ("ApacheJena/5.6.0", "Java-http-client/21", "curl/8.14"):
@@ -303,6 +307,8 @@ def test_each_address_has_the_quotas_of_a_client(secured):
         other.subscribe(ALL_VALUES)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("section", "result"), [("", 401), ("[anonymous]", 401), (ANONYMOUS.replace("urn:public", "default"), ["default"])]
 )
@@ -354,6 +360,8 @@ def test_contexts_of_json_ld_are_downloaded_only_for_a_client_with_a_login(secur
     secured.update("DROP GRAPH <urn:guests>").raise_for_status()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_anonymous_callers_of_many_addresses_leave_half_of_the_sockets_to_clients(secured):
     def is_admitted(stack, number):
         headers = {"X-Forwarded-For": f"198.51.100.{number}"}

@@ -90,6 +90,7 @@ async def test_long_form_is_limited_to_1000_parameters():
         await UrlParameters.parse_in_chunks(b"&".join([b"x"] * 1001), "the form")
 
 
+@pytest.mark.slow
 async def test_decoding_a_long_form_yields_to_the_event_loop():
     body = b"update=" + b"%C3%A9" * 200_000
     request = make_request(body)

@@ -82,6 +82,8 @@ def compare(left, symbol, right):
     return OPERATORS[symbol](first, second)
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 def test_call_passes_only_if_the_comparison_is_false(define, seed):
     rng = random.Random(seed)
@@ -146,6 +148,7 @@ def test_caller_learns_the_rule_but_no_stored_value(define):
     raise_redacted_if_sensitive(caught.value, update)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "condition",
     ["IF(" * 30 + "?a" + " = ?a, ?a, ?a)" * 30 + " > ?b", " || ".join(f"?a > ?b + {number}" for number in range(80))],
@@ -159,7 +162,7 @@ def test_rule_that_is_too_complex_to_rewrite_applies_as_written_with_a_warning(d
     assert "Too large" in warning
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [5, 70, 30, 40, 45, 50, 55, 60])
 def test_check_warns_of_exactly_the_rules_that_are_too_complex_to_stop_a_call(define, count):
     condition = " && ".join(f"?a > ?v + {number}" for number in range(count))

@@ -41,6 +41,8 @@ def call(store, registry, access=RUNNER, **values):
     return reason
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("access", [RUNNER, UNRESTRICTED_ACCESS])
 @pytest.mark.parametrize(
     "update",

@@ -25,6 +25,7 @@ def list_objects(quads):
     return sorted(quad.object.value for quad in quads)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("type_", "values", "tags"),
     [

@@ -194,6 +194,8 @@ async def test_json_token_request_with_valid_basic_credentials_gets_201_regardle
     assert claims.scopes == {Scope.QUERY, Scope.UPDATE, Scope.SUBSCRIBE}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("authorization", "status", "code"),
     [
@@ -282,6 +284,8 @@ async def test_form_token_request_gets_200_with_the_requested_and_permitted_scop
     assert response.json()["scope"] == "query"
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("fields", "status", "code"),
     [

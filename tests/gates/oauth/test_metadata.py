@@ -69,6 +69,7 @@ async def test_metadata_of_an_issuer_with_a_path_is_at_both_standard_locations(t
         office.close()
 
 
+@pytest.mark.slow
 def test_broker_without_a_certificate_advertises_its_http_port(tmp_path):
     port = free_port()
     broker = RunningBroker.start("--secure", f"--data={tmp_path}", f"--http-port={port}", memory=False)

@@ -77,6 +77,8 @@ AUTHORIZATION = (
 MEDIA = st.sampled_from(["application/json", "application/x-www-form-urlencoded", "text/plain", "a;b=c;", ""])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @given(
     path=st.sampled_from(["/oauth/register", "/oauth/token", "/oauth/revoke", "/secure/oauth/token"]),
     body=BODY,
@@ -113,6 +115,7 @@ def test_arbitrary_request_gets_well_formed_json_and_never_500(tmp_path, path, b
         assert set(document) >= {"credentials"} or "access_token" in document or document == {}
 
 
+@pytest.mark.slow
 async def test_missing_body_gets_504_and_a_disconnect_is_not_an_internal_error(office):
     sent = []
 

@@ -9,12 +9,11 @@ import pytest
 from support.overlay import STREAM, LocalOverlay, items, tracker
 from support.waiting import until
 
-pytestmark = pytest.mark.usefixtures("simulated_time")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 CHAIN_IDLE_S = 40.0
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("idle_before_s", "idle_after_s"), [(12, 0), (CHAIN_IDLE_S, 0), (0, 1.5 * CHAIN_IDLE_S)])
 async def test_idle_relays_exchange_events_without_their_tracker(idle_before_s, idle_after_s):
     events = items(2)

@@ -35,6 +35,8 @@ def write(http, method, url, headers):
     return http.request(method, url, content=None if method == "DELETE" else "<urn:s> <urn:p> 1 .", headers=headers)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("method", "url"),
     [(method, url) for method in ("PUT", "POST", "DELETE") for url in (GRAPH, DEFAULT, DATASET)][:-1],
@@ -117,6 +119,8 @@ def test_retry_of_a_successful_write_is_replayed_and_a_failed_one_leaves_its_key
     assert "idempotent-replayed" in responses[2].headers
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_sixteen_clients_lose_no_increment(broker):
     assert_no_increment_is_lost([broker], 2)
 
@@ -145,6 +149,8 @@ def test_tag_is_never_sent_with_other_content_while_updates_arrive(setting, tmp_
         assert bodies_by_tag.setdefault(response.headers["etag"], response.text) == response.text
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_tag_reveals_nothing_about_graphs_that_the_client_may_not_read(tmp_path):
     hidden = f"{DATASET}?graph=http://localhost/hidden"
     with SecuredBroker(tmp_path, "security.algorithm=ES256") as secured:
@@ -213,6 +219,8 @@ def test_tag_follows_the_content_through_a_kill_a_restore_and_an_offline_load(en
     assert len({first, second, third, update_and_kill("INSERT DATA {}")}) == 4
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_remote_store_has_no_tags_and_refuses_conditional_writes(broker_with, oxigraph):
     broker = broker_with(f"store.query_endpoint={oxigraph.query}", f"store.update_endpoint={oxigraph.update}")
     with Sparql(broker.http) as client:

@@ -80,7 +80,8 @@ def test_dataset_has_its_texts_and_only_a_web_address_as_an_iri(text, term_type)
     assert list(map(tuple, rows)) == [(Literal(config.title), Literal(config.description), term_type(text))]
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("public_graphs", ["", '"default"'])
 def test_only_those_who_may_read_a_graph_learn_the_title(tmp_path, public_graphs):
     permissions = f'{PERMISSIONS}\n[clients.blind]\nscopes = ["query"]\n'

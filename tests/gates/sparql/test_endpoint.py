@@ -20,6 +20,7 @@ def post(request, sparql, same_path):
     return lambda **options: client.post(request.param, **options)
 
 
+@pytest.mark.slow
 def test_media_type_or_form_field_selects_query_or_update(post):
     responses = [
         post(content="INSERT DATA { <s> <p> 1 }", headers={"Content-Type": UPDATE}),
@@ -74,6 +75,7 @@ def test_graphs_are_written_read_and_deleted_on_the_same_path(sparql):
     assert sparql.http.get(url).status_code == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("accept", "is_dataset"),
     [

@@ -86,6 +86,8 @@ def test_invalid_explain_request_gets_400_405_or_413_with_a_description(sparql, 
     assert response.json()["error_description"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_each_explain_path_requires_its_scope(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         options = {"params": {"query": QUERY}}

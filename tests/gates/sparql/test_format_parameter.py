@@ -11,6 +11,7 @@ CONSTRUCT = "CONSTRUCT { <urn:s> rdfs:label 'a' } {}"
 BROWSER_ACCEPT = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/sparql", "/query"])
 @pytest.mark.parametrize(
     ("query", "names", "media_type"),

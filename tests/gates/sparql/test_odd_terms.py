@@ -72,6 +72,8 @@ def _list_texts(rows):
     return sorted(tuple("_" if isinstance(term, rdflib.BNode) else str(term or "") for term in row) for row in rows)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize("seed", range(12))
 def test_random_graph_is_returned_in_every_format_that_can_express_it(client, seed):
@@ -116,6 +118,7 @@ def test_other_accepted_format_takes_the_place_of_xml(client, text, xml):
     assert "xml" not in response.headers["content-type"]
 
 
+@pytest.mark.slow
 def test_response_that_has_begun_is_aborted(client):
     values = [f'"{number:0500}"' for number in range(1000)]
     _store(client, [(NODES[0], PREDICATES[1], value) for value in [*values, NON_XML_LITERALS[0]]])

@@ -170,6 +170,7 @@ def test_syntax_error_reports_line_column_and_cause(sparql):
     assert "nope: is not declared" in response.json()["error_description"]
 
 
+@pytest.mark.slow
 def test_body_longer_than_any_allowed_query_gets_413_without_being_read():
     broker = RunningBroker.start("--set", "limits.query_chars=1000")
     try:

@@ -53,12 +53,14 @@ def test_put_replaces_and_post_extends_the_dataset_atomically(sparql):
     assert sparql.rows("SELECT ?g { GRAPH ?g {} }") == [{"g": "urn:h"}]
 
 
+@pytest.mark.slow
 def test_large_dataset_is_streamed_without_breaking_rows(sparql):
     numbers = "".join(f'<urn:s{n}> <urn:p> "{n} {"é" * (n % 7)}" <urn:g{n % 3}> .\n' for n in range(30_000))
     assert sparql.http.post(STORE, content=numbers.encode(), headers=QUADS).status_code == 204
     assert sorted(sparql.http.get(STORE).text.splitlines()) == sorted(numbers.splitlines())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("request_parts", "status", "expected_text"),
     [

@@ -96,6 +96,7 @@ def test_default_graph_uri_in_the_url_restricts_the_subscription_to_that_graph(c
         assert values(stream.next_event().notification["addedResults"])[0]["o"] == "g"
 
 
+@pytest.mark.slow
 def test_idle_stream_receives_heartbeat_comments(client):
     with EventStream(client.http, ALL) as stream:
         stream.next_event()
@@ -284,6 +285,8 @@ def test_resuming_with_last_event_id_closes_the_old_stream_and_continues_its_sub
             sparql.wait_for_health(subscriptions=1, sockets=1)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_only_an_event_source_gets_a_retry_delay_instead_of_a_temporary_refusal(broker_with):
     browser = EVENTS | {"User-Agent": "Mozilla/5.0", "Cache-Control": "no-cache"}
     with Sparql(broker_with("limits.subscriptions=1").http) as sparql, EventStream(sparql.http, ALL) as stream:

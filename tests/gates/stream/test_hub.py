@@ -214,6 +214,7 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
     assert changes == [{"events", "alarms"}, {"events"}, set()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "settings", "expected_error"),
     [

@@ -126,6 +126,7 @@ async def test_unknown_last_seen_id_replays_only_the_seconds_that_the_consumer_s
         assert [each.event_id for each in results] == ["5"]
 
 
+@pytest.mark.slow
 async def test_worker_processes_replay_events_before_the_last_seen_one_if_overlap_is_requested():
     async with working(2) as port:
         await publish_sample_events(port)

@@ -8,6 +8,8 @@ from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosedError
 from websockets.sync.client import connect
 
+pytestmark = pytest.mark.slow
+
 SUBSCRIBE = '{"subscribe": {"sparql": "SELECT * { ?s <urn:connections> ?o }"}}'
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import precondition, rule
@@ -10,6 +11,8 @@ from support.outbox_machine import OutboxMachine, names, plain
 
 from triplewire.broker.model import Failure, Notification
 from triplewire.gates.subscribers.withholding import WithholdingSendQueue
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 
 class WithholdingMachine(OutboxMachine):

@@ -34,6 +34,7 @@ def expand_values(text):
     return samples
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("example", EXAMPLES["tests"], ids=lambda example: example["name"][:40])
 def test_built_in_alert_evaluator_fires_the_same_alerts_as_prometheus(example):
     alerts = AlertEvaluator(list, lambda: now)

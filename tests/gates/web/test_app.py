@@ -108,6 +108,7 @@ def test_openapi_document_includes_the_fastapi_routes(sparql):
     assert "/health" in document["paths"]
 
 
+@pytest.mark.slow
 def test_page_preloads_its_javascript_modules_except_the_world_map_data(sparql):
     modules = re.findall(r'<link rel="modulepreload" href="([^"]+)">', sparql.http.get("/").text)
 

@@ -31,6 +31,8 @@ def send_file(client, content=FILE, headers=None, **parameters):
     )
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_preview_has_the_readings_and_stores_nothing_until_its_updates_are_sent(sparql):
     preview = send_file(sparql.http, name="K\u00fcche 1.csv", updates="true").json()
     assert preview["table"] == [["k-che-1", "Temp", "2024-07-15T10:00:00Z", "21.5", "\u00b0C"]]
@@ -68,7 +70,7 @@ def test_spreadsheet_is_read_without_the_extra_spark(tmp_path):
     assert table == [["a", "v", "2024-04-01T00:00:00Z", "4.5", ""]]
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("request_parts", "status", "cause"),
     [
@@ -161,6 +163,8 @@ def test_merged_series_of_a_json_file_get_a_warning(tmp_path):
     assert "iterator" in preview_upload(tmp_path / "a.json", DraftCorrections())["warning"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "headers", [("Temp (\u00b0C)",) * 2, ("Temp", "Temp"), ("Temp (\u00b0F)", "Temp (\u00b0C)"), ("Temp (K)", "Temp")]
 )

@@ -72,6 +72,7 @@ def persistent_broker(request, tmp_path):
     broker.stop()
 
 
+@pytest.mark.slow
 def test_updates_queries_and_journal_records_are_counted(persistent_broker):
     for number in range(5):
         update(persistent_broker, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}")
@@ -122,6 +123,8 @@ OPTIONAL_FEATURES = (
 )
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("persistent_broker", [OPTIONAL_FEATURES], indirect=True)
 def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_broker):
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
@@ -143,12 +146,14 @@ def test_metrics_use_base_units_and_have_descriptions():
         assert description
 
 
+@pytest.mark.slow
 def test_promtool_accepts_the_metrics(persistent_broker):
     page = httpx.get(f"{persistent_broker.http}/metrics", timeout=30).text
     assert promtool("check", "metrics", given=page) == (0, "")
     assert promtool("check", "metrics", given="# TYPE x counter\nx 1\n")[0] != 0
 
 
+@pytest.mark.slow
 def test_subscriptions_are_counted_by_strategy_and_query_form(persistent_broker):
     with Subscriber(persistent_broker.ws) as subscriber:
         for text in (
@@ -172,6 +177,7 @@ def test_subscriptions_are_counted_by_strategy_and_query_form(persistent_broker)
     }
 
 
+@pytest.mark.slow
 def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
     httpx.post(f"{persistent_broker.http}/update", data={"update": "NO"}, timeout=30)
     httpx.get(f"{persistent_broker.streams}/nothing/stream", timeout=30)
@@ -183,6 +189,7 @@ def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
     assert counts == {("http", "400"): 1, ("stream", "404"): 1, ("websocket", "400"): 1}
 
 
+@pytest.mark.slow
 def test_metrics_report_query_latency_and_the_number_and_size_of_stream_events(persistent_broker):
     for _ in range(3):
         httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
@@ -228,6 +235,7 @@ def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broke
     assert scrape(persistent_broker)["triplewire_journal_followers_behind_records"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "persistent_broker",
     [

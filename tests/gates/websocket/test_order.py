@@ -25,7 +25,8 @@ def group_notifications(messages):
     return by_spuid
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 def test_each_update_produces_one_notification_in_order(subscriber, sparql):
     """SEPA's reference tests count notifications exactly, so nothing may be coalesced here."""
     subscriber.subscribe(ALL)
@@ -57,7 +58,8 @@ def test_pipelined_valid_and_invalid_messages_are_answered_in_order(subscriber):
     assert ["error" in message for message in received] == [number % 3 == 0 for number in range(50)]
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 def test_subscriptions_made_during_updates_miss_no_change(broker, subscriber, sparql, url):
     publishers = [Sparql(broker.http) for _ in range(4)]
 
@@ -102,6 +104,7 @@ def test_all_subscriptions_of_a_socket_get_one_update_before_the_next(broker, su
     assert seen.count(59) == 23
 
 
+@pytest.mark.promise_cases(1)
 @pytest.mark.quick_cases(1)
 def test_no_notification_follows_the_unsubscribed_message(broker, subscriber, sparql):
     rng = random.Random(7)

@@ -9,6 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from support.secured import SecuredBroker
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 RESULTS = b'{"head": {"vars": []}, "results": {"bindings": []}}'
 RESPONSE = (
     b"HTTP/1.1 200 OK\r\nContent-Type: application/sparql-results+json\r\nConnection: close\r\n"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from support.subscriber import Subscriber, values
 
+pytestmark = pytest.mark.slow
+
 DUE = "SELECT ?s { ?s <due> ?t FILTER(?t <= NOW()) }"
 
 
@@ -18,7 +20,6 @@ def names(results):
     return sorted(row["s"].rpartition("/")[2] for row in values(results))
 
 
-@pytest.mark.quick_cases(1)
 def test_rows_that_start_matching_a_now_filter_reach_connected_and_resumed_subscribers_once(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(DUE, resume={})["spuid"]

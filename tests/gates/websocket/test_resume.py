@@ -129,6 +129,7 @@ def test_only_resumable_subscriptions_are_kept_after_their_connection_is_lost(su
     assert [notification["sequence"] for notification in received] == [1, 0]
 
 
+@pytest.mark.slow
 def test_resume_after_the_timeout_starts_a_new_subscription(short_resume_broker):
     with Sparql(short_resume_broker.http) as sparql:
         lost = Subscriber(short_resume_broker.ws)

@@ -67,6 +67,7 @@ def build_frame(text: str, *, opcode: int = 1, fin: bool = True) -> bytes:
     return bytes([(0x80 if fin else 0) | opcode]) + length + b"\0\0\0\0" + data
 
 
+@pytest.mark.slow
 def test_client_that_ignores_pings_is_disconnected(broker_with):
     running = broker_with(
         "websocket.ping_interval_s=0.2", "websocket.ping_timeout_s=0.2", "websocket.close_timeout_s=0.2"
@@ -166,7 +167,7 @@ def test_socket_over_the_limit_closes_with_1013_until_another_closes(low_limit_b
         client.close()
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 def test_subscriber_that_does_not_read_is_closed_without_affecting_others(low_limit_broker, low_limit_url):
     text = "x" * 100_000
     with (
@@ -185,6 +186,7 @@ def test_subscriber_that_does_not_read_is_closed_without_affecting_others(low_li
     wait_until(lambda: "is slow and is closed" in low_limit_broker.log)
 
 
+@pytest.mark.slow
 def test_incomplete_handshake_is_disconnected_after_the_open_timeout(broker_with):
     url = broker_with("websocket.open_timeout_s=0.5").ws.replace("ws", "http", 1)
     with RawHttpConnection(url) as silent, RawHttpConnection(url) as slow:
@@ -232,6 +234,7 @@ def test_invalid_handshake_gets_400_on_both_ports(broker, key):
         assert b"Sec-WebSocket-Key" in body
 
 
+@pytest.mark.slow
 def test_shutdown_closes_connections_with_1001_and_logs_no_error(fresh_broker):
     urls = [fresh_broker.ws, f"{fresh_broker.http.replace('http', 'ws', 1)}/subscribe"]
     clients = [Subscriber(url) for url in urls]

@@ -120,6 +120,7 @@ def test_only_the_owning_connection_may_unsubscribe(subscriber, sparql, url):
     assert subscriber.notification()["sequence"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("message", "error", "status", "expected_text"),
     [
@@ -186,6 +187,7 @@ def test_unicode_in_alias_and_results_is_preserved(subscriber, sparql):
     assert values(subscriber.notification()["addedResults"])[0]["o"] == "გამარჯობა \u0001\t😀"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "message",
     [

@@ -91,6 +91,7 @@ def test_malformed_requests_get_an_error(subscriber, message):
     assert subscriber.exchange(message)["status_code"] == 400
 
 
+@pytest.mark.slow
 def test_subscription_that_has_failed_leaves_room_in_the_quota_for_its_retry():
     broker = RunningBroker.start("--set=limits.address_subscriptions=1", "--set=limits.result_rows=2")
     try:

@@ -51,6 +51,8 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.analysis import analyze_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
+pytestmark = pytest.mark.slow
+
 EX = "http://example.org/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
 SUBJECTS = [*(NamedNode(EX + name) for name in "abc"), BlankNode("m"), BlankNode("n")]
@@ -413,6 +415,7 @@ def check_random_queries(text, dataset, union, seed):
             COVERAGE_COUNTS["unanswerable"] += 1
 
 
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.timeout(600)
 def test_analysis_of_random_queries_never_misses_a_result_row_that_an_update_changes():
@@ -454,8 +457,8 @@ def _read_quads(file, graph):
     }
 
 
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-@pytest.mark.slow
 @pytest.mark.needs_data("w3c")
 def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_changes(case):
     dataset = load_case_dataset(case)
@@ -468,7 +471,6 @@ def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_change
     check_query(dataset, query, rng, 12, pool)
 
 
-@pytest.mark.slow
 @pytest.mark.needs_data("w3c")
 def test_analysis_can_parse_and_analyze_every_w3c_evaluation_query():
     assert CASES

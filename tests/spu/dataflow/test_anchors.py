@@ -86,6 +86,8 @@ def generate_query(rng, pattern):
     return f"SELECT * {{ {pattern} }}"
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))])
 def test_results_equal_a_new_evaluation_after_each_write(seed):
     rng = Random(seed)
@@ -100,6 +102,8 @@ def test_results_equal_a_new_evaluation_after_each_write(seed):
             assert view.bag == core.fresh(view.query), view.query.sparql
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))])
 def test_results_equal_a_new_evaluation_if_they_are_loaded_beside_the_writes(seed):
     with closing(CoreWithFakeClock(seed)) as core:

@@ -102,14 +102,14 @@ def list_kinds(text):
     return [warning.kind for warning in find_cost_warnings(plan_text(text))]
 
 
-@pytest.mark.quick_cases(10)
+@pytest.mark.slow
 @pytest.mark.parametrize("text", CHEAP_QUERIES)
 def test_query_without_a_warning_does_not_grow(text):
     assert list_kinds(text) == []
     assert measure_growth(text) <= 2
 
 
-@pytest.mark.quick_cases(7)
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "where"), GROWING_QUERIES)
 def test_query_with_a_warning_grows(kind, where):
     text = f"SELECT * {{ {where} }}"

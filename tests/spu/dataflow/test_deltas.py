@@ -125,6 +125,8 @@ wrappers = st.sampled_from(
 queries = st.builds(lambda wrapper, pattern: Query(PROLOGUE + wrapper.format(pattern)), wrappers, patterns)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(queries, min_size=2, max_size=5), histories())
 def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas):
@@ -154,7 +156,8 @@ def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas
             tracked[spuid] = query, after
 
 
-@pytest.mark.quick_cases(10)
+@pytest.mark.slow
+@pytest.mark.promise_cases(10)
 @pytest.mark.parametrize(
     "text",
     [

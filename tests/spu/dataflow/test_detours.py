@@ -52,7 +52,7 @@ def count_work_at_two_sizes(where, updates, *, other_site="", graph=""):
     return work
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("site", "other_site"), [(":site", ""), ("?site a :Site ; :owns ?s . ?site", ""), (":site", ":annex")]
 )
@@ -122,6 +122,7 @@ def test_constant_subject_with_one_object_is_not_replaced_by_a_shared_value():
     assert work[1] <= 2 * work[0]
 
 
+@pytest.mark.slow
 def test_new_link_of_a_triangle_does_not_grow_with_the_country():
     residents = " ".join(f"?{name} :livesIn/:partOf ?country ." for name in "abc")
     links = " ".join(f"{{ ?{a} :knows ?{b} }} UNION {{ ?{b} :knows ?{a} }}" for a, b in ("ab", "bc", "ac"))
@@ -159,6 +160,8 @@ def draw_quads(rng, count):
     return [rng.choice(["{}", "{}", "GRAPH :g {{ {} }}", "GRAPH :h {{ {} }}"]).format(triple) for triple in triples]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_joins_with_detours_agree_with_full_evaluation(monkeypatch):
     set_tiny_limits(monkeypatch)

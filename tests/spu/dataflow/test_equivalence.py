@@ -102,6 +102,8 @@ def run_examples(query_lists, step_lists, numbers=NUMBERS):
     return {kind.unit for kind, changed in tally.changed.items() if changed}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_all_query_forms():
     labels = run_examples(
@@ -111,6 +113,8 @@ def test_notifications_agree_with_full_reevaluation_for_all_query_forms():
     assert labels >= {"whole", "keyed", "constructed"}
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_aggregates():
     labels = run_examples(
@@ -122,6 +126,7 @@ def test_notifications_agree_with_full_reevaluation_for_aggregates():
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_constants():
     labels = run_examples(
@@ -132,6 +137,7 @@ def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_c
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_every_spelling_of_a_constant():
     """`1` and `01` are one term in the store, and numbers, dates and language tags have many spellings."""

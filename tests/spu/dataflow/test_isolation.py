@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from support.examples import slow_after
 from support.limited_core import LimitedCore
 
 EVALUATION_S = 0.005
@@ -27,10 +26,8 @@ def time_update(core, text):
     return core.read_clock() - started_at
 
 
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize(
-    "condition", slow_after(1, ["", "FILTER(ABS(?v) < 1000)", "FILTER NOT EXISTS { ?s :muted ?m }"])
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("condition", ["", "FILTER(ABS(?v) < 1000)", "FILTER NOT EXISTS { ?s :muted ?m }"])
 @pytest.mark.parametrize("columns", ["(COUNT(*) AS ?n)", "?v"])
 def test_heavy_query_moves_alone_after_an_update_for_all_queries_of_its_plan(columns, condition):
     sites, heavy_site = range(60), 7

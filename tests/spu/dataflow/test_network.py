@@ -45,6 +45,7 @@ def assert_only_first_is_in_background(core, first, second):
     core.check_state_is_freed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["SELECT ?s ?t", "SELECT (COUNT(*) AS ?n)", "SELECT DISTINCT ?v"])
 @pytest.mark.parametrize("verb", ["INSERT", "DELETE"])
 def test_query_over_its_steps_continues_in_the_background_alone(form, verb):
@@ -60,6 +61,7 @@ def test_query_over_its_steps_continues_in_the_background_alone(form, verb):
         assert_only_first_is_in_background(core, hall, attic)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
 def test_join_that_reads_too_many_quads_continues_in_the_background(where):
     with closing(LimitedCore(evaluation_s=0.0005)) as core:
@@ -80,6 +82,7 @@ def test_query_whose_state_outgrows_a_limit_continues_in_the_background_alone(te
         assert_only_first_is_in_background(core, hall, attic)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", STATEFUL_QUERIES)
 @pytest.mark.parametrize("limit", ["state_rows_per_query", "state_rows"])
 @pytest.mark.parametrize("later_updates", [None, [insert_sensors(":hall", [-2])]], ids=["core", "background"])

@@ -87,7 +87,8 @@ def test_index_finds_every_accepting_row_once_after_additions_and_removals(opera
     assert not any(index.find(room) for room in ROOMS)
 
 
-@pytest.mark.quick_cases(5)
+@pytest.mark.slow
+@pytest.mark.promise_cases(5)
 @each_operator
 @pytest.mark.parametrize(
     "where",

@@ -27,7 +27,12 @@ from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query, Update
 
-pytestmark = [pytest.mark.hypothesis, pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.promise,
+    pytest.mark.hypothesis,
+    pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300),
+]
 WHOLE_GRAPH_UPDATES = ["CLEAR GRAPH :g", "COPY SILENT DEFAULT TO :h", "DELETE WHERE { ?s :p ?o }", "ADD :g TO DEFAULT"]
 
 
@@ -70,7 +75,6 @@ def check_instances(seed, tally, rule):
         core.store.close()
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("rule", "full_count"), [("QUERY", 600), ("CHOICE", 400)])
 def test_instances_that_come_and_go_agree_with_full_reevaluation(rule, full_count):
     tally, count = CoverageCounts(), max(40, examples(full_count))  # fewer give too few changes

@@ -18,7 +18,8 @@ from triplewire.spu.dataflow import network, paths
 PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:q|:p?)", "((:p?/:q*/^:p)+|:q)"]
 
 
-@pytest.mark.quick_cases(10)
+@pytest.mark.slow
+@pytest.mark.promise_cases(20)
 @pytest.mark.parametrize("path", PATHS)
 @pytest.mark.parametrize(
     "where",

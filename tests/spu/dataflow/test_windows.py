@@ -10,7 +10,7 @@ import pytest
 from support import timed_queries
 from support.background_evaluation import CoreWithFakeClock
 from support.clocked import PROLOGUE, SECOND, START, ManualClockCore, time_literal
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.window_queries import WINDOW_FORMS, WINDOW_SPELLINGS, list_reading_triples, write_window_query
 
 from triplewire.broker.model import Query, Update
@@ -64,7 +64,9 @@ def write_random_update(rng, now):
     return " ; ".join(operations)
 
 
-@pytest.mark.parametrize("seed", slow_after(4, range(examples(60))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(8)
+@pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_windows_equal_full_evaluation_while_time_passes_and_is_set_back(seed):
     rng, core = Random(seed), ManualClockCore(union_default_graph=seed % 3 == 2)
@@ -83,7 +85,9 @@ def test_windows_equal_full_evaluation_while_time_passes_and_is_set_back(seed):
             assert view.bag == NaiveSpu(view.query).evaluate(core.store).bag(), view.query.sparql
 
 
-@pytest.mark.parametrize("seed", slow_after(3, range(examples(60))))
+@pytest.mark.slow
+@pytest.mark.promise_cases(6)
+@pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_windows_equal_full_evaluation_when_they_are_loaded_during_writes(seed):
     rng = Random(seed)
@@ -201,6 +205,7 @@ def test_cutoff_that_an_optional_may_leave_unbound_is_not_substituted():
     assert view.bag.total() == 1
 
 
+@pytest.mark.slow
 def test_query_whose_result_flips_during_its_load_does_not_read_the_past():
     with closing(CoreWithFakeClock(0)) as core:
         core.take(Update(f"{PROLOGUE} {INSERT_SENSORS} ; {write_readings(':s1', range(-600, -100))}"))

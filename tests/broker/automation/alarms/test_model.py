@@ -22,7 +22,6 @@ from unittest import mock
 import pytest
 from support.alarms import TW, AlarmBroker, format_reading, in_any_graph
 from support.clocked import PROLOGUE, SECOND, START, time_literal
-from support.examples import slow_after
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import StoreError
@@ -33,6 +32,8 @@ from triplewire.gates.connectors.outputs.alarm_query import AlarmQuery
 from triplewire.gates.connectors.state import alarm_ledger
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.paged_alarms import assign_rows
+
+pytestmark = pytest.mark.slow
 
 ROOMS_BY_SENSOR = {"a": "attic", "b": "attic", "c": "cellar"}
 TEXT = '"broken"'
@@ -406,7 +407,8 @@ def get_sort_key(alarm):
     return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s), str(alarm.ended_s), str(alarm.value)
 
 
-@pytest.mark.parametrize("seed", slow_after(2, range(15)))
+@pytest.mark.promise_cases(4)
+@pytest.mark.parametrize("seed", range(15))
 def test_alarms_equal_those_of_the_model(seed, tmp_path):
     scenario = Scenario(seed, tmp_path)
     weights = {

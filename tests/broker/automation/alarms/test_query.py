@@ -52,6 +52,7 @@ def build_rule(settings):
     return AlarmRule("warm", build_section(Config, {"sparql": {"prefixes": PREFIXES}, "alarms": {"warm": settings}}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [pytest.param("", marks=pytest.mark.slow), "0.5s"])
 @pytest.mark.parametrize("kind", RULES)
 def test_incremental_query_raises_and_clears_incrementally(kind, delay):

@@ -56,6 +56,8 @@ def assert_alarms(broker, periods):
     assert (len(broker.select(query)), broker.counts) == (len(periods), (len(periods), len(periods)))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("name", QUERIES)
 def test_alarms_of_two_windows_and_a_valve_equal_a_model(name):
     rng = random.Random(len(name))
@@ -79,6 +81,7 @@ def test_alarms_of_two_windows_and_a_valve_equal_a_model(name):
         assert EvaluationStrategy.FULL not in {group.evaluation_strategy for group in groups}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_states", [[("w1", 1, 1)], [("w2", 1, 1), ("w1", 1, 2)]])
 def test_window_that_closes_last_ends_the_period(first_states):
     with start() as broker:
@@ -94,6 +97,7 @@ def test_clock_of_a_closed_window_does_not_lengthen_a_short_overlap():
         assert broker.counts == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("end_minute", "periods"), [(1009, []), (1010, [(1000, 1010)])])
 def test_alarm_that_began_at_the_time_of_one_reading_continues_from_the_newest(
     tmp_path, monkeypatch, end_minute, periods
@@ -120,6 +124,7 @@ GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?ti
     {{ {WINDOW.replace("?open", "?o").replace("?time", "?t")} {VALVE.replace("?heat", "?h")} }} GROUP BY ?room"""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "is_warned"),
     [

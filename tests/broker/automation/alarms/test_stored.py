@@ -18,6 +18,7 @@ def broker():
         yield broker
 
 
+@pytest.mark.slow
 def test_rule_waits_until_its_alarms_are_in_its_new_graph(broker):
     with broker.failing_writes():
         broker.reload(alarms={"warm": DELAYED | {"graph": ":alarms", "for": ""}})

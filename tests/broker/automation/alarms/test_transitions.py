@@ -40,6 +40,8 @@ def test_alarm_stores_its_rule_key_start_value_and_end():
         ]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("order", [list, reversed])
 @pytest.mark.parametrize(
     ("values_by_age_s", "counts", "values"),
@@ -65,6 +67,8 @@ def test_backlog_is_judged_by_its_times_in_any_order_of_the_transitions(
         assert broker.select(f"{TW} SELECT ?value {{ ?alarm tw:value ?value }}") == values
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("rule", [TOO_WARM, TOO_WARM | {"until": "?t < 28"}])
 @pytest.mark.parametrize("value", ['"20"', '"NaN"^^xsd:double', '"low"^^xsd:integer', ":low"])
 def test_value_that_cannot_be_compared_is_reported_and_gives_no_all_clear(rule, value):
@@ -87,6 +91,7 @@ def test_value_and_limit_that_are_both_text_are_reported_and_only_the_log_has_th
         assert "secret" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["?t = 30", "30 = ?t", "?t != -1", "?t IN (30, 31)", "?t = ?limit", "?t != false"])
 def test_text_is_not_equal_or_unequal_to_a_number(when):
     with start(TOO_WARM | {"when": when}) as broker:
@@ -96,6 +101,7 @@ def test_text_is_not_equal_or_unequal_to_a_number(when):
         assert "?t is text" in broker.problem
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("when", "is_judged"),
     [('?t > "30"', False), ('?t = "9"', True), ('?t IN ("9", 9)', True), ('STR(?t) > "30"', True), ("?t != ?s", True)],
@@ -112,6 +118,7 @@ def test_time_without_a_zone_is_named_as_the_cause():
         assert "zone" in broker.problem
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other_age_s", [0, 2000])
 @pytest.mark.parametrize(("end_age_s", "counts"), [(870, (0, 0)), (840, (1, 1))])
 def test_time_of_another_sensor_does_not_decide_whether_the_delay_has_passed(other_age_s, end_age_s, counts):
@@ -216,6 +223,7 @@ def test_failed_transition_is_reported_under_the_name_of_the_rule_and_retried(ca
         assert (broker.counts, broker.problem) == ((1, 0), "")
 
 
+@pytest.mark.slow
 def test_missing_row_is_handled_in_background_evaluation():
     with start(DELAYED | {"for": ""}, scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
@@ -230,6 +238,7 @@ def test_missing_row_is_handled_in_background_evaluation():
         assert broker.counts == (1, 1)
 
 
+@pytest.mark.slow
 def test_rule_works_in_background_evaluation():
     with start(DELAYED, scheduler=READER_PROCESSES) as broker:
         broker.move_subscriptions_to_background()
@@ -239,6 +248,7 @@ def test_rule_works_in_background_evaluation():
             assert broker.counts == counts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("graph", ["", ":alarms"])
 def test_alarms_of_many_keys_are_written_together(graph):
     with start(DELAYED | {"graph": graph}) as broker:
@@ -253,6 +263,7 @@ def test_alarms_of_many_keys_are_written_together(graph):
         assert broker.core.status().report["alarms"]["runs"] < 30
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_each_rule_deletes_only_its_own_cleared_alarms_and_never_their_keys(tmp_path, is_restarted):
     settings = {"alarms": {"warm": TOO_WARM | {"max_age": "1d"}, "warmer": TOO_WARM}, "store": {"data": str(tmp_path)}}

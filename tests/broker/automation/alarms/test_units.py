@@ -6,6 +6,8 @@ import pytest
 from support.alarms import TW, AlarmBroker
 from support.clocked import time_literal
 
+pytestmark = pytest.mark.slow
+
 SITE = """:a :value 31 ; :unit "K" ; :battery 90 ; :reading :warmth, :damp, :count, :unclear .
     :warmth :property :temperature ; :value 31 ; :unit "°C" . :damp :property :humidity ; :value 31 ; :unit "%" .
     :count :property :people ; :value 31 . :unclear :property :level ; :value 31 ; :unit "m", "cm" ."""

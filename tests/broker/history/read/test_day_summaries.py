@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
-from support.examples import slow_after
 from support.value_histories import OBSERVATIONS, backfill, read_points
 from support.waiting import wait_until
 
@@ -121,7 +120,9 @@ def compare_with_scan(file, seed):
     return all_cells
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(8)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(8))
 def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
     rng = Random(seed)
     path = tmp_path / "0/a.sqlite"
@@ -138,6 +139,8 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
             path = shutil.copytree(path.parent, tmp_path / str(first_step)) / path.name  # as a kill leaves the file
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(3))
 def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, seed):
     rng = Random(seed)

@@ -94,11 +94,14 @@ def check_ranges(seed, monkeypatch):
             assert [row[:3] for row in quick_steps] == [row[:3] for row in steps], (seed, start)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(4))
 def test_range_has_the_steps_of_the_whole_series(seed, monkeypatch):
     check_ranges(seed, monkeypatch)
 
 
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.slow
 def test_many_ranges_have_the_steps_of_the_whole_series(monkeypatch):
@@ -120,6 +123,7 @@ LIMITS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("numbers", "restarts", "use"), LIMITS.values(), ids=LIMITS)
 @pytest.mark.parametrize("has_strings", [False, True])
 def test_range_without_a_fall_sees_a_dropout_within_reach(numbers, restarts, use, has_strings):

@@ -12,6 +12,8 @@ from support.examples import examples
 from support.running import RunningBroker
 from support.value_histories import EX, HTTP, OBSERVATIONS, read_points
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
@@ -67,6 +69,7 @@ EXAMPLES = {
 }
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(("values", "increase", "resets"), EXAMPLES.values(), ids=EXAMPLES)
 def test_fall_is_judged_by_what_follows(broker, values, increase, resets):
     meter = Meter(broker, enumerate(values))
@@ -113,6 +116,7 @@ def test_reading_that_a_wrong_clock_dates_in_the_future_does_not_change_the_tota
     assert meter.read("resets") == [0]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("first_reading", [0, 50_000, 2_000_000_000])
 @pytest.mark.parametrize("aggregate", ["increase", "difference"])
 def test_use_has_no_more_decimals_than_the_readings(broker, first_reading, aggregate):
@@ -208,7 +212,7 @@ def check_parts_add_up(broker, seed):
         assert part == [pytest.approx(sum(hours[start:end]), abs=1e-6)], seed
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", range(6, 10))
 @pytest.mark.parametrize("check", [check_true_use, check_parts_add_up])
 def test_seeded_meter(broker, check, seed):
@@ -216,7 +220,6 @@ def test_seeded_meter(broker, check, seed):
 
 
 @pytest.mark.hypothesis
-@pytest.mark.slow
 @pytest.mark.parametrize("check", [check_true_use, check_parts_add_up])
 def test_many_seeded_meters(broker, check):
     for seed in range(100, 100 + examples(100)):

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from pyoxigraph import Literal
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.running import RunningBroker
 from support.value_histories import EX, HTTP, OBSERVATIONS, observe, update
 
@@ -24,6 +24,8 @@ from triplewire.broker.history.points import Period, Position, encode_value
 from triplewire.broker.history.record.change import Change
 from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS
+
+pytestmark = pytest.mark.slow
 
 # Each zone's clocks change twelve days after its first day. Sao Paulo skipped midnight.
 FIRST_DAYS = {"Europe/Rome": "2024-03-19", "America/Sao_Paulo": "2018-10-23", "Australia/Lord_Howe": "2022-03-22"}
@@ -225,13 +227,13 @@ def compare_with_pandas(broker, seed):
         assert frame[name].tolist() == (cells if is_exact else pytest.approx(cells, nan_ok=True, abs=1e-9)), parameters
 
 
-@pytest.mark.parametrize("seed", slow_after(8, range(2 * len(INTERVALS))))
+@pytest.mark.promise_cases(16)
+@pytest.mark.parametrize("seed", range(2 * len(INTERVALS)))
 def test_aggregates_equal_those_of_pandas(broker, seed):
     compare_with_pandas(broker, seed)
 
 
 @pytest.mark.hypothesis
-@pytest.mark.slow
 def test_aggregates_equal_those_of_pandas_for_many_requests(broker):
     for seed in range(100, 100 + 3 * examples(100)):
         compare_with_pandas(broker, seed)

@@ -34,6 +34,7 @@ TIME = "2020-01-01T00:00:00Z"
 AT = f':at "{TIME}"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
 
 
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(1, range(3)))
 def test_newest_point_always_has_the_value_of_one_of_the_rows(tmp_path, seed):
     rng, rows = random.Random(seed), []
@@ -52,6 +53,7 @@ def test_newest_point_always_has_the_value_of_one_of_the_rows(tmp_path, seed):
             assert point[2] in (added[-1:] or rows or [None])
 
 
+@pytest.mark.slow
 def test_deleting_a_second_value_restores_the_first_but_deleting_an_observation_changes_nothing(start, tmp_path):
     arguments = ("--data", tmp_path, *VALUES, *OBSERVATIONS)
     broker = start(*arguments)
@@ -113,6 +115,7 @@ def test_graphs_of_a_temporary_union_default_graph_stay_with_the_file(start, tmp
         assert file.graphs is None
 
 
+@pytest.mark.slow
 def test_restored_dataset_replaces_the_point_of_a_wrong_update(start, tmp_path):
     broker = start("--data", tmp_path / "data", *OBSERVATIONS)
     update(broker, f"INSERT DATA {{ :o :of :a ; {AT} ; :result 20 }}")

@@ -32,6 +32,8 @@ from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.history.record.writer import HistoryWriter
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 
+pytestmark = pytest.mark.slow
+
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue
 
 
@@ -40,7 +42,6 @@ def try_to_set_value(broker, value):
     return HTTP.post(f"{broker.http}/update", content=body, headers={"Content-Type": "application/sparql-update"})
 
 
-@pytest.mark.slow
 def test_every_value_of_a_burst_within_one_request_has_its_own_point(start, tmp_path):
     count_down = f"{PREFIX} DELETE {{ ?s :value ?v }} INSERT {{ ?s :value ?w }} "
     count_down += "WHERE { ?s :value ?v FILTER(?v > 0) BIND(?v - 1 AS ?w) }"
@@ -52,6 +53,7 @@ def test_every_value_of_a_burst_within_one_request_has_its_own_point(start, tmp_
     assert [int(value) for _, value in read_values(broker)] == list(range(300, -1, -1))
 
 
+@pytest.mark.promise
 def test_cursor_gives_a_reader_each_point_of_concurrent_writers_once(start, tmp_path):
     broker = start("--data", tmp_path, *VALUES)
     response = get_history(broker, "values")
@@ -67,7 +69,6 @@ def test_cursor_gives_a_reader_each_point_of_concurrent_writers_once(start, tmp_
     assert sorted(int(value) for _, _, value in points) == list(range(200))
 
 
-@pytest.mark.slow
 def test_updates_are_refused_while_the_file_cannot_be_written_and_no_point_is_lost(start, tmp_path):
     broker = start("--data", tmp_path, *VALUES)
     with closing(sqlite3.connect(tmp_path / "history/values.sqlite", timeout=30)) as lock:
@@ -87,7 +88,6 @@ def test_updates_are_refused_while_the_file_cannot_be_written_and_no_point_is_lo
     assert [int(line.split(",")[2].split()[0]) for line in lines] == list(range(count + 1))
 
 
-@pytest.mark.slow
 def test_follower_with_a_full_disk_falls_behind_and_then_has_every_point(start, tmp_path):
     leader = start("--data", tmp_path / "data", *VALUES)
     with small_disk(tmp_path / "disk", 128) as disk:
@@ -117,7 +117,6 @@ def test_old_points_are_deleted_with_their_keys(start, tmp_path):
     assert read_values(broker, "recent", key="http://example.org/gone") == [("gone", "3")]
 
 
-@pytest.mark.slow
 def test_deletion_takes_bounded_steps_and_the_file_stops_growing(tmp_path):
     """Each round adds a day of points for 20 lasting keys and for 600 new ones, and keeps three days."""
     path, sizes = tmp_path / "values.sqlite", []
@@ -149,7 +148,6 @@ class TruncationRecordingFile(HistoryFile):
         return self.outcomes[-1]
 
 
-@pytest.mark.slow
 def test_writer_backs_off_while_a_long_read_prevents_the_truncation_of_the_log(tmp_path, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr("triplewire.broker.history.record.writer.time", clock)

@@ -53,7 +53,8 @@ def trim_journal(broker):
     wait_until(is_trimmed)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_present_values_are_recorded_once_and_a_kill_loses_none(start, tmp_path, engine):
     arguments = ("--data", tmp_path, f"--set=store.engine={engine}")
@@ -74,6 +75,7 @@ def test_present_values_are_recorded_once_and_a_kill_loses_none(start, tmp_path,
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 def test_replayed_records_give_the_same_points_as_live_recording(start, tmp_path):
     rng = Random(1)
     patterns = {
@@ -110,7 +112,7 @@ def test_replayed_records_give_the_same_points_as_live_recording(start, tmp_path
     assert {name: read_points(broker, name) for name in patterns} == live_points
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_run_before", [False, True])
 def test_offline_loads_are_recorded_before_retention_deletes_them(start, tmp_path, has_run_before):
     data = tmp_path / "data"
@@ -222,7 +224,7 @@ def test_query_that_cannot_be_evaluated_stops_the_start_and_changes_nothing(star
     assert read_values(start("--data", tmp_path, *VALUES)) == [("a", "1"), ("a", "2")]
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", ["PRAGMA user_version = 3", "PRAGMA application_id = 1", "DROP TABLE state"])
 def test_file_in_an_unknown_format_stops_the_start(start, tmp_path, statement):
     start("--data", tmp_path, *VALUES).stop()

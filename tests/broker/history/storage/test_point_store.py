@@ -8,7 +8,6 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from support.examples import slow_after
 from support.value_histories import VALUES, get_history, read_health, set_value
 
 from triplewire.broker.history.points import NO_VALUE, Position
@@ -45,7 +44,9 @@ def check_lookups(file, model, rng):
             assert reader.find_time_span(series) == (points[0][0], points[-1][0])
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(2)))
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("seed", range(2))
 def test_late_and_repeated_points_are_read_like_a_dictionary_and_survive_a_kill(tmp_path, seed):
     rng, model, saved_rows = random.Random(seed), {}, []
     (tmp_path / "live").mkdir()

@@ -53,6 +53,8 @@ def choose_delta(rng, quads, graphs):
     return QuadDelta(frozenset(), deleted, dropped_graphs=frozenset({graph}))
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
 def test_each_earlier_state_comes_back_and_no_number_is_reused(tmp_path, seed):
     rng = random.Random(seed)
@@ -179,6 +181,8 @@ def test_restore_keeps_the_intact_records_before_its_snapshot(tmp_path):
     assert list_segment_start_sequences(tmp_path / "rest") == starts[2:]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_backup_takes_the_security_directory_as_data(tmp_path, capsys):
     data, security = tmp_path / "data", tmp_path / "security"
     settings = f"--set=store.data={data}", f"--set=security.directory={security}"

@@ -110,7 +110,8 @@ def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tm
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
+@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items", "ages.json"])
 def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, tmp_path, capsys, pattern):
     assert run("backup", "--complete", data, tmp_path / "whole") == 0
@@ -147,7 +148,8 @@ def test_broken_link_is_reported(data, tmp_path):
     assert run("backup", "--complete", data, tmp_path / "backup") == 1
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
+@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "repeats.json"])
 def test_repair_sets_only_the_damaged_file_aside(data, pattern):
     settings = config.load(overrides=[f"store.data={data}"])
@@ -260,6 +262,8 @@ def backup(data, tmp_path):
     return tmp_path / "backup"
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_verify_notices_each_missing_file_of_a_backup(backup, tmp_path):
     for name in list_files(backup) - {MANIFEST_FILE_NAME}:
         (backup / name).rename(tmp_path / "away")
@@ -328,6 +332,7 @@ def test_restore_fills_an_outside_folder_only_if_it_has_no_state(backup, tmp_pat
     assert list_files(tmp_path / "unused/keys") == list_files(backup / "keys")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mistake", "exit_code", "client"),
     [

@@ -4,6 +4,8 @@ from support.fake_stream import FakeStream
 
 from triplewire.broker.wire.items import Item
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 
 @pytest.fixture
 def stream():

@@ -84,6 +84,8 @@ def test_invalid_settings_exit_with_2(ran, capsys, arguments):
     assert ran == []
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_broker_prints_ready_and_exits_with_0_on_sigterm():
     command = [
         sys.executable,

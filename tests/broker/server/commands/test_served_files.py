@@ -29,6 +29,8 @@ def started(monkeypatch, tmp_path):
     return starts
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_files_are_served_with_prefixes_inference_and_validation(tmp_path):
     rooms, shapes = tmp_path / "rooms.ttl", tmp_path / "shapes.ttl"
     rooms.write_text(ROOMS)

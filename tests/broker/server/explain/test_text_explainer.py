@@ -41,7 +41,8 @@ def check_preview(client, update, **parameters):
     assert not preview["caveats"]
 
 
-@pytest.mark.quick_cases(8)
+@pytest.mark.slow
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize(
     "update",
     [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from unittest.mock import MagicMock
 
+import pytest
 from pyoxigraph import DefaultGraph
 from support.following import update
 from support.reloading import write_settings
@@ -18,6 +19,7 @@ RULE = {"query": "SELECT * { ?s <urn:t> ?t }", "key": "s", "when": "?t > 30"}
 FIELDS = {"watched", "pending", "open", "warning"}
 
 
+@pytest.mark.slow
 def test_health_counts_keys_and_warns_of_a_rule_that_watches_nothing(reloadable):
     rules = {"now": RULE, "later": RULE | {"for": "1h"}, "typo": RULE | {"query": "SELECT * { ?s <urn:tt> ?t }"}}
     broker = reloadable()
@@ -36,6 +38,8 @@ def test_health_counts_keys_and_warns_of_a_rule_that_watches_nothing(reloadable)
     wait_until(lambda: read_counts()["typo"] == (2, 0, 1, False))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_counts_need_the_rights_to_their_graphs(tmp_path):
     permissions = """
         [clients]

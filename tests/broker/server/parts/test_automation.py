@@ -9,6 +9,8 @@ from support.following import rows
 from support.value_histories import observe
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def policy(max_age="P36500D", **settings):
     return {"old": {"time_property": ":at", "max_age": max_age, **settings}}
@@ -22,6 +24,7 @@ def has_reading(broker):
     return bool(rows(broker, "SELECT ?o { ?o :at ?t }"))
 
 
+@pytest.mark.promise
 def test_policy_needs_a_confirmation_exactly_if_it_may_delete_more(reloadable):
     broker = reloadable(retention=policy(graphs=["default", ":a"]))
     for wider in (
@@ -37,6 +40,7 @@ def test_policy_needs_a_confirmation_exactly_if_it_may_delete_more(reloadable):
     broker.reload(retention=policy(graphs=[":b"]))
 
 
+@pytest.mark.promise
 def test_start_holds_a_shorter_age_until_it_is_confirmed_or_corrected(reloadable, tmp_path):
     def restart():
         broker.running.kill()
@@ -58,7 +62,6 @@ def test_start_holds_a_shorter_age_until_it_is_confirmed_or_corrected(reloadable
     assert broker.health()["status"] == "ok"
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_directory_of_an_earlier_version_is_trusted_but_a_damaged_record_is_not(reloadable, tmp_path, is_damaged):
     broker = reloadable("--data", tmp_path / "data")
@@ -72,7 +75,6 @@ def test_directory_of_an_earlier_version_is_trusted_but_a_damaged_record_is_not(
     assert (is_holding(broker), has_reading(broker)) == (is_damaged, is_damaged)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_replica_that_takes_over_holds_an_age_that_the_cluster_has_not_confirmed(reloadable, kafka):
     journal = [f"--set=journal.kafka={kafka.address}", f"--set=journal.topic=ages-{time.time_ns()}"]

@@ -18,6 +18,8 @@ from triplewire.broker.history.record.tracker import PointTracker
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 
+pytestmark = pytest.mark.slow
+
 OBSERVATIONS = {"query": "SELECT * { ?o :of ?s ; :result ?v ; :at ?t }", "key": "s", "value": "v", "time": "t"}
 SHORT_JOURNAL = [f"--set=journal.{setting}" for setting in ("keep_s=0", "segment_bytes=300", "snapshot_bytes=300")]
 
@@ -54,7 +56,6 @@ def test_cross_product_needs_a_confirmation_also_after_a_restart(reloadable, dat
     assert (read_values(broker), broker.health()["status"]) == (confirmed_values, "ok")
 
 
-@pytest.mark.slow
 def test_query_with_too_many_rows_or_too_much_work_is_refused(reloadable, data):
     broker = reloadable(*data)
     update(broker, f"INSERT DATA {{ {' '.join(f':s{number} :in :hall .' for number in range(200))} }}")
@@ -67,7 +68,6 @@ def test_query_with_too_many_rows_or_too_much_work_is_refused(reloadable, data):
     assert "limits.query_s" in broker.refuse("--yes", history=endless, limits=limits)
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("way", ["reload", "restart", "follower"])
 def test_query_without_rows_gets_a_warning_and_its_correction_recovers_the_points(reloadable, data, tmp_path, way):
     broker = reloadable(*data, history={} if way == "follower" else values())
@@ -86,7 +86,6 @@ def test_query_without_rows_gets_a_warning_and_its_correction_recovers_the_point
     assert read_values(broker) == [("a", "0"), ("a", "1"), ("a", "2"), ("a", "3"), ("quiet", "0")]
 
 
-@pytest.mark.slow
 def test_correction_marks_the_period_that_the_journal_has_lost(reloadable, data):
     broker = reloadable(*data, *SHORT_JOURNAL, history=values())
     set_value(broker, "a", 0)
@@ -113,7 +112,6 @@ def test_reload_that_fails_after_the_histories_puts_them_back(reloadable, data):
     assert get_history(broker, "added").status_code == 404
 
 
-@pytest.mark.slow
 def test_start_holds_a_shorter_age_until_it_is_confirmed(reloadable, data):
     def history(max_age):
         return {"observations": OBSERVATIONS | {"max_age": max_age}}
@@ -145,7 +143,6 @@ def write_histories(source, histories):
     write_settings(source.path, {"sparql": {"prefixes": {"": EX}}, "history": histories})
 
 
-@pytest.mark.slow
 async def test_updates_and_queries_are_answered_while_a_history_is_prepared(source, monkeypatch):
     is_scanning, may_continue = threading.Event(), threading.Event()
     scan = PointTracker.scan_present_rows
@@ -174,7 +171,6 @@ async def test_updates_and_queries_are_answered_while_a_history_is_prepared(sour
         assert (report["errors"], await asyncio.to_thread(read_values, broker)) == ([], [("a", "1"), ("a", "2")])
 
 
-@pytest.mark.slow
 async def test_stop_ends_a_preparation_and_leaves_no_file(source, monkeypatch, tmp_path):
     is_scanning = threading.Event()
 
@@ -191,7 +187,6 @@ async def test_stop_ends_a_preparation_and_leaves_no_file(source, monkeypatch, t
     assert not list(tmp_path.glob("data/history/values*"))
 
 
-@pytest.mark.slow
 async def test_switch_that_the_disk_interrupts_continues_without_doubling_points(source, monkeypatch):
     append, failures = HistoryFile.append, [StoreError("the disk is full")]
 

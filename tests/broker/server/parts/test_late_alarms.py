@@ -15,6 +15,8 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.short_form import add_input_histories, add_input_prefixes
 from triplewire.broker.errors import InvalidSetting
 
+pytestmark = pytest.mark.slow
+
 ONE_SENSOR = packed.DELAYED | {
     "query": "SELECT * { ?sensor ex:reading [ ex:property ex:value ; ex:value ?value ; ex:time ?time ] }"
 }
@@ -63,7 +65,6 @@ def site(tmp_path):
     broker.stop()
 
 
-@pytest.mark.slow
 @pytest.mark.promise
 def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
     site.post("overlapping", {0: 4, 5: 4, 10: 4})

@@ -76,6 +76,7 @@ def test_invalid_pager_keeps_its_own_error(mistake):
         list_warnings(build_pager(f"SELECT * {{ {OPEN} }}") | mistake)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["use/alarms.md", "use/on-call.md"])
 def test_pagers_of_the_manual_get_no_warning_and_outlast_a_404(page):
     config = build_section(Config, read_settings(page))

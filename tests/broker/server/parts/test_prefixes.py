@@ -52,6 +52,7 @@ def test_added_prefix_is_known_to_requests_that_failed_before(reloadable, tmp_pa
         assert messages[0]["notification"]["addedResults"]["results"]["bindings"][0]["v"]["value"] == "2"
 
 
+@pytest.mark.slow
 def test_sections_can_use_a_prefix_from_the_same_reload(reloadable, tmp_path):
     (tmp_path / "rules.rq").write_text("CONSTRUCT { ?s new:inferred ?v } WHERE { ?s new:value ?v }")
     query = "SELECT * { ?s new:value ?v }"

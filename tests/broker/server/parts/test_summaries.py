@@ -111,12 +111,14 @@ def test_brokers_compare_only_enabled_summaries(check):
     assert check(build_settings(a=MAXIMUM)).shared_digests.keys() == {"summaries.a"}
 
 
+@pytest.mark.slow
 def test_range_that_is_always_empty_is_reported_and_does_not_stop_the_start(start):
     broker = start(build_settings(a=MAXIMUM.replace('"now-1h"', '"now-1d/d" ; h:to "now-1d/d"')))
     wait_until(lambda: "now-1d/d+1d" in str(read_health(broker)))
     assert read_health(broker)["status"] != "ok"
 
 
+@pytest.mark.slow
 def test_only_a_changed_result_is_written_and_notified(start, tmp_path):
     constants = r"""CONSTRUCT { :a :p [ :q (1 2) ], 1.50, 1e0, "NaN"^^xsd:double, "_:x } \\u0041\n"@EN } {}"""
     broker = start(build_settings(a=MAXIMUM, constants=constants, empty="CONSTRUCT {} {}"))
@@ -136,6 +138,7 @@ def test_only_a_changed_result_is_written_and_notified(start, tmp_path):
     assert read_author(record).name == "summaries.a"
 
 
+@pytest.mark.slow
 def test_failed_run_keeps_the_old_triples_and_is_retried_before_its_interval(start):
     limits = {"limits": {"body_bytes": 2000}}
     broker = start(build_settings(a=PRESENT) | limits)
@@ -151,6 +154,7 @@ def test_failed_run_keeps_the_old_triples_and_is_retried_before_its_interval(sta
     assert rows(broker, RESULTS) == []
 
 
+@pytest.mark.slow
 def test_reload_runs_changed_summaries_and_a_removed_one_loses_its_graph(start):
     broker = start(BASE)
     assert "summaries" not in broker.health()
@@ -208,6 +212,7 @@ def build_input(feed):
     return {"inputs": {"feed": section}, "connectors": {"catch_up_s": 3600}}
 
 
+@pytest.mark.slow
 async def test_summary_waits_for_the_inputs_and_is_overdue_meanwhile(feed, tmp_path, monkeypatch):
     monkeypatch.setattr(summary_job, "MIN_OVERDUE_S", 0.3)
     feed.respond = lambda _: (503, {}, b"")
@@ -219,6 +224,7 @@ async def test_summary_waits_for_the_inputs_and_is_overdue_meanwhile(feed, tmp_p
         await until(lambda: status().report["summaries"]["triples"] == 1 and not status().problems["summaries"])
 
 
+@pytest.mark.slow
 async def test_run_that_does_not_end_is_overdue(tmp_path, monkeypatch):
     monkeypatch.setattr(summary_job, "MIN_OVERDUE_S", 0.3)
     async with serve(build_settings(a=PRESENT), tmp_path) as (broker, status):
@@ -288,6 +294,8 @@ def test_next_writer_continues_its_summaries_and_drops_the_others(kafka, start, 
     assert rows(second, RESULTS.replace("summary:a", "summary:past")) == ["5"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_examples_of_the_manual_raise_and_clear_their_alarms(start):
     def send(key, quantity, values_by_age_in_minutes):
         table = "?key_sensor\t?key_property\t?time\t?value\n"

@@ -173,6 +173,7 @@ def test_undo_on_the_disk_engine_outlasts_a_kill(tmp_path):
         broker.stop()
 
 
+@pytest.mark.slow
 def test_broker_without_a_journal_says_so(fresh_broker, oxigraph, capsys):
     endpoints = f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
     remote = RunningBroker.start(*endpoints, memory=False)

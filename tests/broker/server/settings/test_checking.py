@@ -141,6 +141,7 @@ def test_check_needs_no_data_directory_and_no_connection(monkeypatch):
     assert not connections
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("setting", "file", "old", "new"), TYPOS)
 def test_config_command_names_the_file_line_and_setting_of_a_typo(capsys, *, setting, file, old, new):
     edit(file, old, new)
@@ -240,7 +241,7 @@ def test_addresses_logins_and_plugins_are_checked(setting, overrides):
         check_settings(load(environment={}, overrides=["security.directory=keys", *overrides]))
 
 
-@pytest.mark.quick_cases(8)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "old", "new", "local", "shared"),
     [

@@ -25,6 +25,8 @@ def list_warnings(folder, settings, permissions):
     return check_settings(load(folder / "broker.toml", environment={})).warnings
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "settings",
     [

@@ -107,6 +107,8 @@ def test_setting_that_needs_a_restart_is_named_until_it_is_undone_and_options_st
     assert broker.health()["status"] == "ok"
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_rules_and_shapes_change_as_one_update_or_not_at_all(reloadable, data, shapes):
     broker = reloadable(*data)
     add_probes(broker)
@@ -130,6 +132,7 @@ def test_rules_and_shapes_change_as_one_update_or_not_at_all(reloadable, data, s
     assert HTTP.get(broker.http).text == page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [({"inference": RULES}, {}), ({}, {"inference": RULES})])
 def test_start_with_the_earlier_rules_corrects_the_inferred_triples(reloadable, data, first, second):
     broker = reloadable(*data, **first)
@@ -164,6 +167,8 @@ def test_only_the_command_confirms_a_deletion(reloadable, data):
     wait_until(lambda: (len(dataset(broker)), read_values(broker, "observations")) == (1, []))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_empty_or_cut_off_file_removes_nothing(reloadable):
     broker = reloadable(triggers={"mark": MARK})
     text = f"[sparql.prefixes]\n'' = '{EX}'\n[triggers.mark]\nupdate = '{MARK['update']}'\n"
@@ -187,6 +192,7 @@ def test_empty_or_cut_off_file_removes_nothing(reloadable):
     assert "triggers" not in broker.health()
 
 
+@pytest.mark.slow
 def test_history_that_is_removed_and_added_again_catches_up(reloadable, data):
     broker = reloadable(*data)
     set_value(broker, "a", 1)
@@ -201,6 +207,7 @@ def test_history_that_is_removed_and_added_again_catches_up(reloadable, data):
     assert [value for _, value in read_values(broker)] == ["1", "2", "3", "4"]
 
 
+@pytest.mark.slow
 def test_history_that_cannot_open_changes_nothing(reloadable, data):
     broker = reloadable(*data, history={"values": VALUES})
     add_probes(broker)

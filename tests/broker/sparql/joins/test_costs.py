@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 from pyoxigraph import RdfFormat, Store
-from support.examples import slow_after
 from support.join_plans import create_supply, measure, translate, translate_without_plan
 
 from triplewire.broker.sparql.joins.figures import Figures
@@ -117,7 +116,9 @@ def draw_join(rng):
     return " ".join([*before, *first, form.replace("#", " ".join(second)), *after])
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(15)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(15))
 def test_random_joins_take_less_work_in_the_mean_and_never_much_more(site, seed):
     rng = random.Random(seed)
     ratios = []
@@ -128,7 +129,9 @@ def test_random_joins_take_less_work_in_the_mean_and_never_much_more(site, seed)
     assert math.prod(ratios) < 1
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(8)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(8))
 def test_random_joins_without_figures_take_no_more_work_than_in_oxigraph(site, seed):
     rng = random.Random(seed)
     for where in [draw_join(rng) for _ in range(6)]:
@@ -137,7 +140,7 @@ def test_random_joins_without_figures_take_no_more_work_than_in_oxigraph(site, s
         assert planned_work <= (2 if "EXISTS" in where else 1) * own_work, where
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "where",
     [
@@ -190,6 +193,7 @@ FILTERED_JOINS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FILTERED_JOINS)
 def test_selective_filter_comes_before_the_joins_that_multiply_rows(site, name):
     where, rare, _ = FILTERED_JOINS[name]
@@ -205,6 +209,7 @@ def test_filter_that_keeps_nearly_all_rows_costs_little_more_than_one_that_the_p
     assert site.count_planned_work(where) < 3 * site.count_planned_work(ignored)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rest",
     [
@@ -224,6 +229,7 @@ def test_patterns_that_multiply_rows_stay_after_a_minus(site):
     assert site.count_planned_work(where) < 40 * READINGS
 
 
+@pytest.mark.slow
 def test_variable_of_one_branch_of_a_union_is_not_taken_as_bound(site):
     union = "{ ?t :in ?other ; :vendor :vendor0 . ?other :on ?floor } UNION { ?t :feeds ?s }"
     planned_work, _ = site.compare(f"?s :vendor :vendor0 ; :in ?room . ?room :on ?floor {union}")
@@ -237,6 +243,7 @@ def test_cross_product_too_large_to_estimate_still_gets_a_plan():
     assert translated != translate_without_plan(query)
 
 
+@pytest.mark.slow
 def test_tables_of_histories_are_joined_through_the_patterns_that_link_their_keys(site):
     days = 5
     rows = " ".join(f"(<urn:device{device}> {day})" for device in range(DEVICES) for day in range(days))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Store
@@ -16,6 +17,8 @@ from support.stores import EX
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 RELAXED = settings(max_examples=examples(1500), deadline=None, suppress_health_check=list(HealthCheck))
 EXISTING = (

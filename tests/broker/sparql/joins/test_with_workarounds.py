@@ -6,7 +6,6 @@ from collections import Counter
 
 import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Store
-from support.examples import slow_after
 from support.join_plans import create_supply, invent, translate, translate_without_plan
 
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
@@ -76,12 +75,16 @@ def evaluate(store, query, dataset):
     return Counter(map(tuple, rows))
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(40)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(40))
 def test_plans_do_not_change_the_solutions(seed):
     compare_plans(seed, "Q")
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(5)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(5))
 def test_plans_with_conditions_and_later_patterns_do_not_change_the_solutions(seed):
     compare_plans(seed, "{ A E T FILTER(K) }")
 

@@ -4,7 +4,6 @@ from random import Random
 
 import pytest
 from pyoxigraph import Literal
-from support.examples import slow_after
 from support.regular_expressions import evaluate_in_broker, make_pattern, make_texts
 
 from triplewire.broker.errors import UnsupportedPattern
@@ -29,7 +28,9 @@ def search_all(expression, flags, texts):
         return None
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(10)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(10))
 def test_search_equals_that_of_re2(monkeypatch, seed):
     random = Random(seed)
     cases = [

@@ -5,7 +5,6 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from support.examples import slow_after
 from support.regular_expressions import evaluate_in_broker, evaluate_in_plain_oxigraph, make_pattern, make_texts
 
 from triplewire.broker.sparql.regex.pattern import Pattern
@@ -18,7 +17,9 @@ CHARACTERS = "aaabbA_1٣ .-\néÉ温k\u212a😀"
 CHINESE = "".join(map(chr, range(0x4E00, 0x4F40)))
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(15)))
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(15))
 def test_results_equal_those_of_plain_oxigraph(seed):
     random = Random(seed)
     compared_count = 0

@@ -54,6 +54,7 @@ def test_subscription_updates_a_column_computed_from_an_earlier_aggregate_alias(
     assert [(n.value, m.value) for _, n, m in subscription.bag] == [("3", "4")]
 
 
+@pytest.mark.slow
 def test_long_chain_of_columns_has_its_value_in_every_group():
     steps = " ".join(f"(xsd:integer(?c{number} + ?step) AS ?c{number + 1})" for number in range(100))
     groups = "{ VALUES ?step { 1e0 'n/a' 36000e0 } } GROUP BY ?step ORDER BY ?c50"

@@ -51,6 +51,7 @@ RANDOM_JOULES = "xsd:decimal((?a + ?b) * 1800 + 0 * RAND())"
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_brackets_and_uncopyable_operands_do_not_change_a_value():
     store, count, checked = embedded(), examples(1000), 0
@@ -71,6 +72,8 @@ def test_brackets_and_uncopyable_operands_do_not_change_a_value():
     assert checked > 2 * count
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notification_has_the_value_of_the_query():
     core, count, incremental = CountingCore(), examples(400), 0

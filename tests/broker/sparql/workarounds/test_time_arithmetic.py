@@ -28,7 +28,8 @@ def store():
     store.close()
 
 
-@pytest.mark.quick_cases(6)
+@pytest.mark.slow
+@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize(
     ("expression", "value"),
     [

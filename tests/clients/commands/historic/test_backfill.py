@@ -157,6 +157,7 @@ def test_later_value_for_a_point_wins_and_is_reported(url, run, tmp_path, option
     assert json.loads((tmp_path / "report.json").read_text())["conflicts"]["observations"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [pytest.param((), id="spark", marks=pytest.mark.slow), pytest.param(("--no-spark",), id="plain")]
 )
@@ -188,6 +189,7 @@ def test_options_for_quads_are_refused(run, option):
     assert run("--history", "direct", option) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_recorded", [True, False])
 def test_import_that_replaces_values_prints_how_to_undo_it(url, run, tmp_path, capsys, *, monkeypatch, is_recorded):
     if not is_recorded:

@@ -5,7 +5,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from support.examples import slow_after
 from support.import_site import MAPPING, SOSA, TARGETS
 from support.running import RunningBroker
 from support.subscriber import Subscriber, bag, fold, values
@@ -38,6 +37,7 @@ def count_replaced(output):
     return sum(map(int, re.findall(r"replaced? the result of (\d+)", output)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=[pytest.mark.slow, pytest.mark.promise])])
 def test_validated_file_replaces_the_provisional_one_until_it_is_undone(
     site, site_broker, engine, tmp_path_factory, monkeypatch
@@ -66,6 +66,7 @@ def test_validated_file_replaces_the_provisional_one_until_it_is_undone(
     assert site.read_all() == provisional
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mapping", ["celsius", "plain"])
 def test_earlier_import_with_another_mapping_is_named_only_if_its_readings_stay(site, mapping):
     Path("scaled.toml").write_text(MAPPING.format(zone="UTC", unit=', unit = "K", factor = 0.1'))
@@ -74,6 +75,8 @@ def test_earlier_import_with_another_mapping_is_named_only_if_its_readings_stay(
     assert set(site.import_file("provisional", "rome")) == set(site.list_ids()[:2])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_triples_of_others_and_of_other_graphs_stay(site):
     site.import_file("provisional", "utc", *TARGETS["graph"])
     site.import_file("provisional", "utc")
@@ -95,6 +98,7 @@ def test_undo_keeps_a_value_that_someone_else_has_set_since(site):
     assert sorted(row["v"] for row in site.client.rows(f"{SOSA} SELECT ?v {{ {result} ?v }}")) == [7, 12, 20, 115]
 
 
+@pytest.mark.slow
 def test_parts_that_are_loaded_later_and_again_replace_the_results(site):
     results = {name: site.compute_result([(name, "utc")]) for name in ("provisional", "validated")}
     site.clear()
@@ -105,6 +109,8 @@ def test_parts_that_are_loaded_later_and_again_replace_the_results(site):
     assert site.read_all() == results["validated"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("command", ["import", "undo"])
 @pytest.mark.parametrize("last_update", [1, 2, 3])
 def test_interrupted_command_leaves_one_result_and_can_be_repeated(site, monkeypatch, command, last_update):
@@ -190,8 +196,10 @@ def read_results(site, graph):
     return results
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", slow_after(1, range(8)))
+@pytest.mark.parametrize("seed", range(8))
 def test_imports_and_undos_in_any_order_equal_the_model(site, seed):
     rng = Random(seed)
     options, graph = rng.choice([((), ""), (TARGETS["graph"], "FROM <urn:g>")])
@@ -211,6 +219,7 @@ def test_imports_and_undos_in_any_order_equal_the_model(site, seed):
         assert read_results(site, graph) == model_results(imports.values()), step
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("undone", [("provisional", "validated"), ("validated", "provisional")])
 def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
     readings = {"base": {("lab", 8): 1, ("hall", 9): 2}, "provisional": PROVISIONAL, "validated": VALIDATED}
@@ -227,6 +236,7 @@ def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
     assert read_results(site, "") == model_results([(readings["base"], "DEG_C")])
 
 
+@pytest.mark.slow
 def test_import_that_would_not_fit_into_memory_warns_before_it_loads(site, monkeypatch):
     monkeypatch.setattr(dataset_load, "_MIN_CHECKED_MEMORY_BYTES", 0)
     site.import_file("provisional", "utc")

@@ -55,6 +55,7 @@ def summarize(text):
     return mapping["time"].get("zone"), mapping["sensor"], [table["value"] for table in mapping["observation"]]
 
 
+@pytest.mark.slow
 def test_sheet_and_sensor_per_column_are_not_asked_again():
     write_sheets("lab.xlsx", {"About": [["A lab"]], "Data": [line.split(",") for line in READINGS.splitlines()]})
     options = ["--sheet", "Data", "--sensor-per-column", "level", "--zone", "UTC", "--column", "rh"]
@@ -63,18 +64,22 @@ def test_sheet_and_sensor_per_column_are_not_asked_again():
     assert mapping["observation"] == [{"sensor": "sensor/rh", "property": "level", "value": "rh"}]
 
 
+@pytest.mark.slow
 def test_bad_answers_are_asked_again():
     text = draft_on_terminal(["when", "", "", "Europe/Rom", "Europe/Rome", "9", "place", "1", "time", "rh"])
     assert summarize(text) == ("Europe/Rome", {"column": "place_of_it"}, ["rh"])
     assert "# guess:" not in text
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 def test_empty_answers_accept_the_sensor_and_the_columns():
     text = draft_on_terminal(["", "UTC", "", "", ""])
     assert summarize(text) == ("UTC", "sensor/lab", ["temp", "rh"])
     assert "# guess:" not in text
 
 
+@pytest.mark.slow
 def test_options_replace_the_questions_with_and_without_a_terminal(capsys):
     options = ("--zone", "+01:00", "--sensor", "roof top", "--column", "temp")
     text = draft_on_terminal([], *options)
@@ -83,6 +88,7 @@ def test_options_replace_the_questions_with_and_without_a_terminal(capsys):
     assert capsys.readouterr() == (text, "")
 
 
+@pytest.mark.slow
 def test_answers_and_options_overrule_every_guess(capsys):
     Path("lab.csv").write_text(
         "sent,taken,gate,entries,temp\n"
@@ -98,6 +104,7 @@ def test_answers_and_options_overrule_every_guess(capsys):
     assert capsys.readouterr() == (text, "")
 
 
+@pytest.mark.slow
 def test_file_without_guessed_values_needs_a_choice(capsys):
     Path("lab.csv").write_text("time,entries\n2024-07-01T12:00Z,0031690\n2024-07-01T13:00Z,0031715\n")
     assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 1
@@ -135,6 +142,7 @@ def test_failed_draft_names_the_line_that_it_took_for_the_header(capsys):
     assert " 77 " in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_nothing_is_asked_that_the_file_states():
     Path("lab.csv").write_text(STATED)
     assert summarize(draft_on_terminal([])) == ("+01:00", "sensor/North", ["temp"])
@@ -164,7 +172,7 @@ def test_unanswered_question_writes_no_mapping():
     assert not Path("m.toml").exists()
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("stream", ["stdout", "stdin"])
 def test_nothing_is_asked_if_a_stream_is_redirected(stream):
     assert run_on_terminal(["draft", "lab.csv"], [], **{stream: subprocess.DEVNULL}) == 0
@@ -226,6 +234,7 @@ def test_saved_draft_reports_a_conflict_beyond_the_dry_run(monkeypatch, capsys):
     assert capsys.readouterr().err.count("WARNING") == 1
 
 
+@pytest.mark.slow
 def test_backfill_in_two_units_needs_a_confirmation_on_a_terminal(site, site_broker):
     rows = "sensor.old,1500,2024-07-01T12:00Z\nsensor.new,1.6,2024-07-01T13:00Z\n"
     Path("meters.csv").write_text(f"entity_id,state,last_changed\n{rows}")
@@ -244,6 +253,7 @@ def test_backfill_in_two_units_needs_a_confirmation_on_a_terminal(site, site_bro
     assert len(site.client.points("readings")) == 2
 
 
+@pytest.mark.slow
 def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewhere(empty_broker, capsys):
     Path("lab.csv").write_text(STATED)
     Path("next.csv").write_text(STATED.replace("+01:00", "+02:00"))

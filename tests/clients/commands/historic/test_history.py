@@ -39,6 +39,7 @@ def test_generate_command_rejects_fraction_of_corrupt_rows_outside_0_to_1(tmp_pa
     assert "not a share" in " ".join(capsys.readouterr().err.split())
 
 
+@pytest.mark.slow
 def test_parts_command_uploads_with_low_priority_and_skips_already_loaded_lines(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
@@ -53,6 +54,7 @@ def test_parts_command_uploads_with_low_priority_and_skips_already_loaded_lines(
     assert capsys.readouterr().err.startswith("150 quads loaded in ")
 
 
+@pytest.mark.slow
 def test_parts_command_uploads_everything_again_if_broker_lost_the_data(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
@@ -82,6 +84,7 @@ def test_parts_command_loads_files_into_data_directory_of_stopped_broker(tmp_pat
     )  # Repeating the load adds nothing.
 
 
+@pytest.mark.slow
 def test_parts_command_uploads_chunks_of_the_size_that_the_options_set(fake, tmp_path):
     write_parts(tmp_path / "parts", LINES, 1)
     bounds = ("--chunk-least", 10, "--chunk-most", 10, "--chunk-ms", 5)
@@ -121,6 +124,7 @@ def test_loading_from_hdfs_without_pyspark_suggests_installing_the_spark_extra(c
     assert "'triplewire[spark]'" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_history_commands_import_without_pyspark():
     program = "import sys; sys.modules['pyspark'] = None; import triplewire.clients.commands.historic.history"
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)

@@ -24,7 +24,7 @@ def test_subcommand_is_listed_and_has_its_own_help(name, capsys):
     assert capsys.readouterr().out.startswith(f"Usage: triplewire import {name} ")
 
 
-@pytest.mark.quick_cases(6)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SUBCOMMANDS)
 @pytest.mark.parametrize("file", ["{}", "{}/rows.csv"])
 @pytest.mark.parametrize(

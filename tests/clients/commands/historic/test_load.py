@@ -113,6 +113,7 @@ def mapped(form, tmp_path, monkeypatch):
     return arguments, produced
 
 
+@pytest.mark.slow
 def test_retried_load_reuses_converted_files_and_successful_load_deletes_them(fake, mapped, capsys, state):
     arguments, produced = mapped
     assert run_load(*arguments, "--url", "http://127.0.0.1:9") == 3
@@ -158,6 +159,7 @@ def source(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.usefixtures("source")
 def test_small_file_is_loaded_without_any_extra(fake, form, tmp_path):
     program = (

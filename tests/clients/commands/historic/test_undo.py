@@ -12,6 +12,7 @@ from support.running import RunningBroker
 from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("target", ["dataset", "history"])
 def test_import_with_another_mapping_names_the_one_to_undo(site, target, engine, tmp_path_factory, monkeypatch):
@@ -49,6 +50,8 @@ def test_undone_imports_leave_the_result_of_the_others(site, target, seed):
         assert result == site.compute_result(imports, *TARGETS[target])
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("target", ["graph", "history"])
 def test_undo_keeps_what_the_broker_had_before(site, target):
     before = site.compute_result([("b", "utc")], *TARGETS[target])
@@ -142,6 +145,7 @@ def test_undo_finds_backfills_on_all_pages_of_edits(site, monkeypatch):
     assert site.read_all() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", ["lost response", "unlisted backfill"])
 def test_incomplete_undo_fails_and_keeps_its_record_until_the_points_are_gone(site, monkeypatch, cause):
     before = site.read_all()

@@ -87,7 +87,7 @@ def test_filters_are_sent_to_the_server_or_applied_locally_with_filter_here_opti
     assert consume(stream, *arguments, "--last-seen", "none", "--count", "1", "--format", "bodies") == 0
     assert capsysbinary.readouterr().out == b"body 2\n"
     asked = "" if here else "event-type=%C3%A9+T&source=s&"
-    assert stream.requests[0][1] == f"/events/compressed?{asked}last-seen=none"
+    assert stream.requests[0][1].replace("%20", "+") == f"/events/compressed?{asked}last-seen=none"
 
 
 def test_possibly_missed_events_are_reported_with_the_surrounding_event_ids(stream, tmp_path, capsysbinary):

@@ -35,6 +35,7 @@ def wait_for_snapshots(broker):
     wait_until(lambda: journal(broker)["bytes_since_snapshot"] <= 8192)
 
 
+@pytest.mark.slow
 def test_http_journal_source_reads_records_and_snapshot_and_raises_on_missing_history(tmp_path):
     with start_persistent_broker(tmp_path, *FREQUENT_SNAPSHOT_OPTIONS) as broker:
         send_sample_updates(broker, 60)

@@ -14,7 +14,6 @@ from support.value_histories import EX, VALUES, backfill, edit, set_value
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
-from triplewire.clients.historic.journal.limited_stream import LimitedStreamReader
 from triplewire.clients.historic.journal.source import (
     JOURNAL_SPARK_FORMAT_NAME,
     SNAPSHOT_SPARK_FORMAT_NAME,
@@ -62,6 +61,8 @@ def test_token_does_not_appear_in_query_plan(spark, tmp_path):
 
 @pytest.mark.slow
 def test_stream_reader_passes_over_edits_of_histories(tmp_path):
+    from triplewire.clients.historic.journal.limited_stream import LimitedStreamReader  # needs a recent PySpark
+
     with start_persistent_broker(tmp_path, *VALUES) as broker:
         set_value(broker, "a", 1)
         backfill(broker, "values", [("b", "2020-01-01T00:00:00Z", 5)])

@@ -6,6 +6,9 @@ import pickle
 from datetime import UTC, datetime, timedelta
 
 import pytest
+
+pytest.importorskip("pyspark.sql.streaming.datasource", reason="this PySpark cannot limit batches")
+
 from pyspark.sql.streaming.datasource import ReadAllAvailable, ReadMaxBytes
 
 from triplewire.clients.historic.journal.limited_stream import LimitedStreamReader
@@ -52,6 +55,7 @@ def test_batch_bytes_option_limits_the_size_of_a_streaming_batch(tmp_path):
     assert 0 < end["sequence"] < 5
 
 
+@pytest.mark.slow
 def test_spark_available_now_trigger_ignores_records_appended_after_its_start(tmp_path):
     append_records(tmp_path, PAST, 4)
     reader = create_reader(tmp_path)
@@ -64,6 +68,7 @@ def test_spark_available_now_trigger_ignores_records_appended_after_its_start(tm
     assert reader.latestOffset(end, ReadAllAvailable()) is end
 
 
+@pytest.mark.slow
 def test_reader_for_older_spark_reads_to_the_end_and_notices_another_journal(tmp_path):
     append_records(tmp_path, PAST, 4)
     reader = UnlimitedStreamReader({"data": str(tmp_path)})

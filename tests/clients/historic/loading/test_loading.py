@@ -11,6 +11,7 @@ from triplewire.clients.sparql import SparqlClient
 LINES = observations(50)
 
 
+@pytest.mark.slow
 def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp_path):
     write_parts(tmp_path, LINES)
     files = open_part_files(str(tmp_path))

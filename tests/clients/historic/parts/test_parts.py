@@ -49,7 +49,7 @@ def read_parts(out):
     return result
 
 
-@pytest.mark.smoke
+@pytest.mark.quick
 def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(spark, tmp_path, monkeypatch):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_SAMPLING", 1)
@@ -117,6 +117,7 @@ def test_empty_input_gives_a_manifest_that_lists_no_files(spark, tmp_path):
     assert read_parts(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_partition_number_is_parsed_from_spark_file_name():
     assert parse_partition_number("part-00012-3f-7.c000.txt.gz") == 12
     assert parse_partition_number("file:/part-1-x/kind=statistics/part-00003-3f-7.c000.txt") == 3
@@ -124,11 +125,13 @@ def test_partition_number_is_parsed_from_spark_file_name():
         parse_partition_number("_SUCCESS")
 
 
+@pytest.mark.slow
 def test_unknown_compression_is_rejected_with_valid_choices():
     with pytest.raises(HistoryError, match="'lzma' is not one of gzip, none"):
         PartFileSettings("lzma")
 
 
+@pytest.mark.slow
 def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
     assert PartsManifest((PartFileManifestEntry("a", 2, 20), PartFileManifestEntry("b", 3, 30))).total_lines == 5
     assert (

@@ -132,6 +132,7 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
     assert last == "# left out: 'b' has text beside its numbers, such as '5.5 C'"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "expected_note"),
     [

@@ -80,6 +80,7 @@ def test_draft_of_a_remote_file_asks_for_a_local_sample(capsys):
     assert "sample" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "column", ["dev_eui", "devEui", "DevEUI", "DEVEUI", "Device EUI", "station_id", "meta_device_id"]
 )

@@ -14,7 +14,7 @@ def format_rows(cells, start=0):
     return "".join(f"{1_700_000_000 + 60 * number},{text}\n" for number, text in enumerate(cells, start))
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("gap", ["", "NaN"])
 def test_column_that_starts_late_gets_its_unit_separator_and_codes(tmp_path, gap):
     rows = [f"1.5,{gap},"] * 1100 + ['1.5,"2,5 kW",roof', "1.5,-999,roof", '1.5,"3,5 kW",roof']

@@ -128,6 +128,7 @@ def write_workbook(path, *sheets):
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 def test_draft_gives_the_right_readings(write_csv, name):
     text, expected = FILES[name]

@@ -37,6 +37,7 @@ def write_lines(folder, messages):
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ids", [("a", "b"), (17, 23)])
 @pytest.mark.parametrize("packing", PACKINGS)
 def test_draft_gives_the_same_readings_however_they_are_packed(tmp_path, packing, ids):
@@ -45,6 +46,7 @@ def test_draft_gives_the_same_readings_however_they_are_packed(tmp_path, packing
     assert sorted(list_readings(preview_draft(path))) == expected
 
 
+@pytest.mark.slow
 def test_draft_finds_a_rare_upload_and_names_what_it_leaves_out(tmp_path):
     singles = [{"id": f"s{number}", **moment} for number in range(200) for moment in MOMENTS]
     text = draft_mapping(write_lines(tmp_path, [*singles, {"id": "a", "volts": 3.5, "log": MOMENTS}])).text
@@ -64,6 +66,7 @@ def test_each_that_cannot_apply_is_refused(tmp_path, path, each):
         read_mapping(tmp_path / "mapping.toml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("packing", ["uploads", "lists"])
 @pytest.mark.parametrize("has_gateways", [False, True])
 def test_draft_reads_an_upload_that_comes_after_its_sample(tmp_path, monkeypatch, packing, has_gateways):

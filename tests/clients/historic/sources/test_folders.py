@@ -109,6 +109,7 @@ def test_orc_folder_is_read_whole(read, tmp_path):
     assert read(format_="orc")[0] == ["1.1", "1.10"]
 
 
+@pytest.mark.skipif(int(pa.__version__.partition(".")[0]) < 21, reason="this PyArrow cannot write string views")
 def test_string_types_can_be_mixed(read, tmp_path):
     for room, type_ in zip("abc", (pa.string(), pa.string_view(), pa.large_string()), strict=True):
         write_reading(tmp_path / f"in/{room}.parquet", room=pa.array([room], type_))

@@ -40,6 +40,7 @@ def select_contradictions(report):
     return [note for note in report.notes if note.startswith(WRONG_ZONE_TAG)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("time", "text", "contradicts"),
     [
@@ -78,6 +79,7 @@ def test_stated_offset_is_compared_with_the_zone(tmp_path, time, text, contradic
     assert len(select_contradictions(report)) == contradicts
 
 
+@pytest.mark.slow
 def test_last_rows_of_a_file_in_utf16_are_checked(tmp_path):
     mapping = write_mapping(tmp_path, 'zone = "Europe/Rome"', {})
     (tmp_path / "data" / "a.csv").write_text(state(3600, list_hours("2024-01-01", 200)), encoding="utf-16")

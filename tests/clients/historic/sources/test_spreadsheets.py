@@ -38,6 +38,7 @@ def list_named_sheets(notes):
     return [title for title in MONTHS if repr(title) in "".join(notes)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sheets", "values", "unread"),
     [

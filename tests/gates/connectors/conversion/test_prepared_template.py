@@ -46,6 +46,8 @@ def create_profile(sparql, **members):
     return Profile.of({"namespaces": {"e": "urn:", "xsd": XSD}, "updates": {"u": entry}})
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("sparql", UPDATES)
 def test_filled_template_equals_the_update_of_the_profile(sparql):
     rng, profile, store = Random(1), create_profile(sparql), pyoxigraph.Store()

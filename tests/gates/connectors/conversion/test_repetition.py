@@ -34,6 +34,8 @@ def convert(settings, document):
     return converted
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("settings", "document", "error", "setting"),
     [

@@ -23,6 +23,7 @@ def alerts(engine):
     return read
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "before", ["CLEAR SILENT GRAPH u:alerts ; # all", "PREFIX v: <urn:> DELETE WHERE { GRAPH v:alerts { ?s ?p ?n } }"]
 )
@@ -34,6 +35,7 @@ async def test_each_document_replaces_the_previous_one(poll, feed, alerts, befor
             assert not read_health(connectors)["trouble"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("each", ["readings", "$.readings[?!@.is_test]"])
 async def test_bad_document_or_element_ends_no_alert(poll, feed, alerts, each):
     async with poll(**SNAPSHOT, each=each) as connectors:

@@ -45,6 +45,7 @@ async def test_geometry_is_stored_as_its_json(store):
     assert list(map(json.loads, texts)) == [point] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sensors", [["a"], ["a", "b"], [1, 2]])
 @pytest.mark.parametrize("minutes", [range(0, 25 * 60, 60), range(300, 0, -15), range(60, 200, 15)])
 async def test_order_of_a_series_tells_the_repeated_hours_apart(store, sensors, minutes):

@@ -196,6 +196,8 @@ def pager():
     server.stop()
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(4)
 @with_publishers
 @pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
 async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publishers, pager, tmp_path, seed, batch):
@@ -210,6 +212,8 @@ async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publish
         await assert_pages(pager, readings)
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(4)
 @with_publishers
 @pytest.mark.parametrize("batch", [1, 50])
 async def test_input_that_reconnects_first_waits_for_the_other(publishers, pager, tmp_path, monkeypatch, batch):
@@ -269,6 +273,7 @@ async def start_waiting(member, deliveries):
     return turn
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["caught up", "overflow", "QoS 0", "closed", "stall", "limit"])
 async def test_live_input_waits_for_a_backlog_only_as_long_as_that_helps(pair, clock, reason, monkeypatch):
     live, behind = pair
@@ -310,6 +315,7 @@ def running_pair(pair, clock):
     return pair
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["idle", "live messages", "limit"])
 async def test_input_waits_after_a_shared_outage_until_the_other_has_caught_up(running_pair, clock, end):
     first, second = running_pair

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from support.connectors import changing_settings, running_connectors
 from support.feeds import read_health
 from support.numbered_readings import build_input_settings, publish_readings
@@ -58,6 +59,7 @@ class StrictServer:
         return self.count
 
 
+@pytest.mark.slow
 async def test_only_probes_wait_while_the_window_is_full():
     server = StrictServer(window=5)
     for _ in range(2):

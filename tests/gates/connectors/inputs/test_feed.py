@@ -14,7 +14,6 @@ import time
 
 import pytest
 from support.certificates import LocalAuthority
-from support.examples import slow_after
 from support.feeds import FeedServer, build_feed_settings, encode_readings, read_health, serve
 from support.waiting import until
 
@@ -35,6 +34,8 @@ def secret_file(tmp_path):
     return str(tmp_path / "secret")
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("has_etag", [True, False])
 async def test_document_is_applied_once_for_each_change(poll, feed, readings, has_etag):
     feed.has_etag = has_etag
@@ -48,7 +49,9 @@ async def test_document_is_applied_once_for_each_change(poll, feed, readings, ha
     assert await readings() == [1, 1, 2, 2, 3]
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(2)))
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("seed", range(2))
 async def test_restarts_and_failures_neither_lose_nor_repeat_a_document(poll, feed, readings, seed):
     rng = random.Random(seed)
     documents = [encode_readings(0), encode_readings(1), b'{"error": 1}', b"{", b"<html>down</html>"]
@@ -85,6 +88,7 @@ async def test_last_modified_is_used_unless_it_is_the_second_of_the_response(pol
     assert ("if-modified-since" in feed.requests[-1].headers) == is_conditional
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mistake", [{"each": "reading"}, {"elements": 1}, {"bindings": {"n": "m", "at": "$time"}}])
 async def test_refused_document_is_applied_once_after_a_correction(poll, feed, readings, mistake):
     feed.document = encode_readings(1, 2)
@@ -136,7 +140,7 @@ _FAILURES = {
 }
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", _FAILURES)
 async def test_failed_poll_is_reported_and_retried(poll, feed, readings, name):
     respond, cause = _FAILURES[name]
@@ -191,6 +195,8 @@ async def test_redirect_that_takes_a_key_to_another_origin_is_refused(poll, feed
         assert not other.requests
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_secrets_that_the_feed_repeats_are_not_recorded(poll, feed, secret_file, caplog, tmp_path):
     caplog.set_level(logging.INFO)
     url = f"{feed.url.replace('//', '//me:password-in-url@')}?key={KEY}"

@@ -89,6 +89,7 @@ async def test_mqtt_messages_redelivered_after_a_reconnect_are_not_queued_twice(
         assert link.received_message_queue.qsize() == 10
 
 
+@pytest.mark.slow
 async def test_input_restarted_with_a_narrower_topic_applies_only_matching_messages(server, counter, engine):
     await subscribed(counter, server)
     await publish(server, "site/test/1", add(1000))
@@ -114,7 +115,8 @@ async def test_old_topic_is_ignored_even_if_the_state_file_does_not_record_subsc
     assert await total(engine) == 1
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("batch", [1, 100])
 async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_are_applied(
     mosquitto, counter, engine, caplog, batch
@@ -134,6 +136,8 @@ async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_a
     assert caplog.text.count("refused the message") == 4
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_input_applies_every_message_once_despite_temporary_disk_errors(mosquitto, counter, engine, monkeypatch):
     failures = {"state": 1, "store": 2}
 
@@ -155,6 +159,7 @@ async def test_input_applies_every_message_once_despite_temporary_disk_errors(mo
         assert (await total(engine), health()["refused"]) == (5, 0)
 
 
+@pytest.mark.slow
 async def test_batch_setting_applies_waiting_messages_in_fewer_updates(mosquitto, counter, engine):
     await subscribed(counter, mosquitto)
     await publish(mosquitto, "site/a", *[add(1)] * 200)

@@ -103,6 +103,7 @@ def draw_messages(rng):
     ]
 
 
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("filters", [False, True])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 async def test_series_have_the_effect_of_single_updates(run_input, seed, filters):
@@ -145,6 +146,7 @@ async def test_message_that_names_a_forbidden_graph_is_set_aside(run_input, engi
     assert len(await engine.whole("SELECT * { GRAPH ?g { ?s ?p ?o } }")) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [409, pytest.param(403, marks=pytest.mark.slow), 500])
 async def test_message_that_a_remote_store_keeps_refusing_is_set_aside(run_input, status):
     stub = StubEndpoint()

@@ -43,6 +43,7 @@ def run_input(run_connectors, mosquitto):
     return run
 
 
+@pytest.mark.slow
 async def test_typo_is_a_problem_until_its_messages_are_applied_or_discarded(run_input, readings, caplog):
     async with run_input(TYPO) as input_:
         await input_.send(*range(40), "unavailable")
@@ -61,6 +62,7 @@ async def test_typo_is_a_problem_until_its_messages_are_applied_or_discarded(run
     assert await readings() == [*range(50)]
 
 
+@pytest.mark.slow
 async def test_retried_message_keeps_its_time_of_arrival(run_input, engine):
     async with run_input(TYPO) as input_:
         await input_.send(1)
@@ -72,6 +74,7 @@ async def test_retried_message_keeps_its_time_of_arrival(run_input, engine):
     assert times["1"] < times["2"]
 
 
+@pytest.mark.slow
 async def test_occasional_refusals_are_kept_but_no_problem_until_the_format_changes(run_input):
     async with run_input() as input_:
         await input_.send(*("unavailable" if number % 3 == 2 else number for number in range(61)))
@@ -102,6 +105,8 @@ async def test_input_that_keeps_nothing_is_a_problem_only_while_it_refuses_most(
         assert not input_.health()["trouble"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_interrupted_retry_applies_each_message_once(run_input, engine, readings, is_applied, restarts):
@@ -132,6 +137,7 @@ async def test_interrupted_retry_applies_each_message_once(run_input, engine, re
     assert await readings() == [*range(1, 7)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paths", [(TYPO, "$body"), ("$body", TYPO), (TYPO, TYPO)])
 async def test_unacknowledged_messages_count_once_when_a_restart_changes_the_settings(
     run_input, readings, monkeypatch, paths
@@ -162,6 +168,7 @@ async def test_redelivered_message_that_was_never_applied_is_set_aside(run_input
     assert await readings() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("status", "code"), [(500, StoreError.code), (403, "forbidden"), (500, EngineError.code)])
 async def test_trouble_that_a_leader_reports_is_retried(run_input, engine, readings, status, code):
     error = RequestError("from the leader", code=code)
@@ -178,6 +185,7 @@ async def test_trouble_that_a_leader_reports_is_retried(run_input, engine, readi
         assert (await readings(), input_.health()["refused"]) == ([1], 0)
 
 
+@pytest.mark.slow
 async def test_silence_is_a_problem_until_the_next_message(run_input, mosquitto):
     async with run_input(max_silence_s=0.5) as input_:
         await until(lambda: input_.health()["trouble"])

@@ -134,6 +134,7 @@ def for_kinds(*kinds):
 with_and_without_reconnect = pytest.mark.parametrize("more", [{}, {"timeout_s": 99}], ids=["in place", "reconnect"])
 
 
+@pytest.mark.slow
 @for_kinds("mqtt", KAFKA, "feed", "post")
 @with_and_without_reconnect
 async def test_old_updates_end_before_the_commit_and_new_ones_begin_after_it(site, more):
@@ -146,7 +147,7 @@ async def test_old_updates_end_before_the_commit_and_new_ones_begin_after_it(sit
     assert site.events == sorted(site.events, key=["old", "commit", "new"].index)
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
 @for_kinds("mqtt", KAFKA, "post")
 @with_and_without_reconnect
 @pytest.mark.parametrize("is_refused", [False, True])
@@ -173,6 +174,8 @@ async def test_retry_changes_its_settings_between_two_messages(site, readings):
     assert (site.events, await readings()) == (["old", "commit", "commit", "new", "new"], [1, 2, 3])
 
 
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @for_kinds("mqtt", KAFKA)
 @pytest.mark.parametrize("path", ["$body", "$.missing"])
 async def test_batch_with_a_lost_response_is_not_applied_again_by_new_settings(site, readings, path):
@@ -199,6 +202,7 @@ async def test_overload_sets_nothing_aside_and_a_reload_ends_the_wait(site, read
     assert await readings() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("site", "attempt_count"),
     [("mqtt", 3), pytest.param("kafka", 3, marks=KAFKA.marks), ("feed", 3), ("post", 1)],

@@ -152,6 +152,7 @@ async def test_body_is_encoded_in_the_declared_charset(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("term", "expected"),
     [
@@ -168,6 +169,7 @@ async def test_localname_gives_the_last_part_of_an_iri(connector, engine, receiv
     assert json.loads(await post_value(connector, engine, receiver, term, body="${t|localname}")) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "zone", "expected"),
     [

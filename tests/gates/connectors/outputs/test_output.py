@@ -87,6 +87,8 @@ async def test_changes_made_while_an_output_is_stopped_are_delivered_as_one_mess
     assert receiver_values(server) == [4, 9]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker, server, output):
     server.answer = lambda _: 500
     async with output() as connector:
@@ -99,6 +101,7 @@ async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker,
     assert [each.notification.sequence for each in server.came] == [*range(len(server.came))]
 
 
+@pytest.mark.slow
 async def test_unreachable_receiver_bounds_the_queue_and_coalesces_changes(broker, server, output):
     server.answer = lambda _: 500
     async with output(waiting_bytes=3000) as connector:

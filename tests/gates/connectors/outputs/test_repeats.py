@@ -40,6 +40,7 @@ async def test_repeats_do_not_pile_up_while_the_receiver_fails(receiver, output)
         assert health()["waiting"] == 1
 
 
+@pytest.mark.slow
 async def test_outdated_rows_are_not_repeated_while_changes_are_coalesced(engine, receiver, output):
     receiver.answer = lambda _: 503
     async with output(repeat_s=0.001, waiting_bytes=1):

@@ -72,6 +72,8 @@ def test_value_cannot_complete_a_dot_segment(segment, value):
         UrlTemplate("url", f"https://a.example/rooms/{segment}", PARSER).render(row_of(v=value))
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("value", "in_url", "in_header"),
     [
@@ -164,6 +166,7 @@ async def test_row_with_an_unusable_value_is_set_aside_without_a_request(
     assert sorted(row["v"]["value"] for row in rows) == sorted(values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [404, 410, 414])
 async def test_refused_url_of_one_row_does_not_stop_the_other_rows(connector, engine, receiver, status):
     receiver.check = lambda body: status if b"unknown" in body else None

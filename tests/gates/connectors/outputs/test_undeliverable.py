@@ -78,6 +78,8 @@ async def test_lowering_the_message_size_limit_splits_events_that_are_already_qu
     assert values_of(bodies_at(receiver)) == sorted(NUMBERS)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("status", [400, 413, 422])
 async def test_repeatedly_rejected_event_is_saved_to_a_file_and_later_events_are_delivered(
     connector, engine, receiver, tmp_path, status
@@ -110,6 +112,7 @@ async def test_event_is_retried_and_not_discarded_after_errors_such_as_401_404_4
         assert health()["set_aside"] == 0
 
 
+@pytest.mark.slow
 async def test_410_stops_the_output_until_a_restart(connector, engine, receiver):
     receiver.answer = lambda number: 200 if number else 410
     async with connector("outputs", url=receiver.url, query=QUERY) as health:
@@ -122,6 +125,7 @@ async def test_410_stops_the_output_until_a_restart(connector, engine, receiver)
         await until(lambda: health()["sent"] == 2)
 
 
+@pytest.mark.slow
 async def test_lasting_404_stops_the_output_and_keeps_its_messages(connector, engine, receiver):
     receiver.answer = lambda _: 404
     async with connector("outputs", url=receiver.url, query=QUERY, not_found_s=0.05) as health:
@@ -135,6 +139,7 @@ async def test_lasting_404_stops_the_output_and_keeps_its_messages(connector, en
         await until(lambda: health()["sent"] == 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("statuses", "not_found_s"), [([404, 503, 404, 200], 0.05), ([404, 404, 404, 200], 0)])
 async def test_404_does_not_stop_the_output_if_it_is_interrupted_or_has_no_limit(
     connector, receiver, statuses, not_found_s
@@ -189,6 +194,7 @@ async def test_partition_keys_are_escaped_in_mqtt_topics_and_empty_or_huge_ones_
     assert {values_of([message.payload])[0]: str(message.topic) for message in messages} == levels
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "version"),
     [("max_packet_size", "5"), ("max_packet_size", "3.1.1"), ("message_size_limit", "5")],

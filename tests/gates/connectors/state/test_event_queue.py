@@ -146,6 +146,7 @@ def test_failed_append_leaves_the_queue_unchanged(tmp_path):
     queue.close()
 
 
+@pytest.mark.slow
 def test_second_process_cannot_open_the_queue_file(tmp_path):
     queue = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
     program = (

@@ -40,6 +40,7 @@ def test_idempotency_keys_share_a_prefix_and_have_rising_numbers():
     assert [*map(int, numbers)] == sorted({*map(int, numbers)})
 
 
+@pytest.mark.slow
 def test_redelivery_is_recognized_with_twelve_thousand_messages_in_flight():
     with closing(InputConnectorStateFile(None, in_flight=12_000)) as state:
         state.assign_idempotency_keys([message(str(number)) for number in range(12_000)])

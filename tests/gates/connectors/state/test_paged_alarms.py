@@ -166,7 +166,8 @@ def test_file_without_the_tables_for_alarms_continues(pager):
     assert pager.restart("Ay").deliver() == "-Bx"
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.slow
+@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", range(40))
 def test_corrected_receiver_knows_exactly_the_open_alarms(pager, seed):
     rng = random.Random(seed)

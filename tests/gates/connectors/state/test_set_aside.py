@@ -36,7 +36,8 @@ def content(message):
     return message.topic, message.body, message.timestamp, message.kafka_record_key, message.is_mqtt_retained
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("is_shared", [False, True], ids=["file", "kafka"])
 @pytest.mark.parametrize("seed", range(3))
 def test_each_message_is_stored_removed_or_counted_as_lost_across_restarts(tmp_path, seed, is_shared):

@@ -30,6 +30,8 @@ class ImmediateSession:
             self.state.apply_message(message.value)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(3))
 def test_queue_is_the_same_after_each_takeover(seed):
     rng, session, config = random.Random(seed), ImmediateSession(), OutputConfig()

@@ -73,6 +73,7 @@ _BAD_SECOND_PAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", _BAD_SECOND_PAGES)
 async def test_page_that_fails_applies_nothing(poll, pages, readings, cause):
     pages.update({"/feed": link_in_header("/2", 1, numberMatched=2), "/2": _BAD_SECOND_PAGES[cause]})

@@ -19,6 +19,8 @@ from triplewire.gates.connectors.state.input_state import InputConnectorStateFil
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 from triplewire.gates.connectors.transports.mqtt import create_source
 
+pytestmark = pytest.mark.slow
+
 MANUAL = Path(__file__).parents[4] / "docs" / "use" / "inputs.md"
 
 
@@ -66,6 +68,7 @@ class HeldWrites:
         return await self._scheduler.submit(update)
 
 
+@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("mqtt_version", ["5", pytest.param("3.1.1", marks=pytest.mark.slow)])
 async def test_lost_session_is_reported_until_it_is_dismissed(run_input, mosquitto, mqtt_version):
     await create_session(run_input, mosquitto, mqtt_version=mqtt_version)
@@ -80,7 +83,6 @@ async def test_lost_session_is_reported_until_it_is_dismissed(run_input, mosquit
         assert not connectors.status().problems["inputs"]
 
 
-@pytest.mark.slow
 async def test_session_that_a_running_input_loses_is_reported_for_a_limited_time(run_input, mosquitto, monkeypatch):
     monkeypatch.setattr(losses, "REPORT_DURATION_S", 2.0)
     async with run_input(mosquitto) as connectors:

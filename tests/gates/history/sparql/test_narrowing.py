@@ -12,6 +12,8 @@ from support.following import PREFIX
 from support.running import RunningBroker
 from support.value_histories import HTTP, OBSERVATIONS, backfill, update
 
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
 NODES = [f":n{number}" for number in range(6)]
 VARIABLES = ["?a", "?a", "?a", "?b", "?b", "?c"]
 # One key is not in the dataset, and one node of the dataset has no points.

@@ -175,6 +175,7 @@ def test_narrowing_does_not_move_the_start_of_a_whole_history(broker, column):
     assert select(broker, text) == [("2001-01-01T00:00:00Z",)]
 
 
+@pytest.mark.slow
 def test_query_has_its_answer_while_updates_change_its_keys(broker):
     sensors = [f":turn{number}" for number in range(50)]
     update(broker, f"INSERT DATA {{ :turn0 a :Chosen . {' '.join(f'{sensor} :value 1 .' for sensor in sensors)} }}")
@@ -312,6 +313,7 @@ def test_client_and_command_take_relative_times(broker, capsys):
         assert len(client.points("observations", key=f"{EX}ago", start="now-1w/d")) == 2
 
 
+@pytest.mark.slow
 def test_runaway_query_with_a_clause_ends_at_the_time_limit(tmp_path):
     numbers = " ".join(map(str, range(200)))
     product = " ".join(f"?s :number ?n{index} ." for index in range(6))

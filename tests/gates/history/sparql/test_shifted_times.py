@@ -14,6 +14,8 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import HISTORY, XSD
 from triplewire.gates.history.sparql.clauses import split_query
 
+pytestmark = pytest.mark.slow
+
 CLAUSE = "SERVICE h:r { [] h:time ?t }"
 
 
@@ -26,6 +28,7 @@ def join(first, expression, times_us):
     return Counter(map(tuple, run_translated_query(Store(), text)))
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("first", [CLAUSE, f"{{ {CLAUSE} }} UNION {{ }}"])
 @pytest.mark.parametrize("duration", ["P7D", "-P1M", "PT24H", "P1W", "P9999999999Y", "P99999999999999999Y"])
 def test_rows_are_those_of_the_general_path(first, duration):
@@ -36,7 +39,6 @@ def test_rows_are_those_of_the_general_path(first, duration):
             assert join(first, expression, times_us) == join(first, f"COALESCE({expression})", times_us)
 
 
-@pytest.mark.slow
 def test_join_does_not_compare_all_pairs():
     times_us = range(0, 100_000 * DAY_US, DAY_US)  # all pairs would take a quarter of an hour
     assert len(join(CLAUSE, '?t + "P7D"^^xsd:duration', times_us)) == len(times_us) - 7

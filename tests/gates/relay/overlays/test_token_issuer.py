@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.gates.relay.overlays.counts import TrackerCounters
@@ -161,6 +162,7 @@ def test_certificates_from_a_clock_that_was_ahead_do_not_block_new_ones():
     assert issue_certificate(issuer, KEYS[64])
 
 
+@pytest.mark.slow
 def test_oldest_publisher_certificates_are_evicted_beyond_the_per_stream_limit(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CERTIFICATES_PER_STREAM", 100)
     issuer, _, _ = make_issuer()

@@ -57,6 +57,8 @@ statuses = st.builds(
 )
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @given(statuses)
 def test_status_round_trips(status):
     assert NodeStatus.parse(status.node, status.encode(), LIMITS) == status
@@ -88,6 +90,8 @@ instructions = st.builds(
 )
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @given(instructions)
 def test_instructions_round_trip_on_one_line(sent):
     body = sent.encode()

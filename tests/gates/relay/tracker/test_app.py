@@ -342,6 +342,7 @@ async def test_consumer_is_redirected_with_its_query_parameters():
         assert_error(await tracker.get(f"/consume/S/stream?{many}"), 400, "bad_request")
 
 
+@pytest.mark.slow
 async def test_one_client_cannot_make_nodes_look_full_by_requesting_redirects():
     async with running_harness() as tracker, client_at_another_address(tracker) as attacker:
         await tracker.crowd(4, capacity=200)
@@ -659,6 +660,7 @@ async def test_stream_endpoint_gives_400_for_an_invalid_name_and_429_over_the_ra
         assert_error(await tracker.get("/streams/S"), 429, "too_many_requests")
 
 
+@pytest.mark.slow
 async def test_topology_lists_a_thousand_streams_also_after_the_cache_expires():
     async with running_harness(streams=2000) as tracker:
         for number in range(1000):

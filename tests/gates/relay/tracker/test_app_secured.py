@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from triplewire.broker.rights import Scope
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 PROTECTED_ROUTES = (
     ("PUT", "/nodes/n"),

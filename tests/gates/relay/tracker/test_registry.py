@@ -212,6 +212,7 @@ async def test_stored_registry_is_used_after_a_restart_without_the_broker(tmp_pa
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
     with SecuredBroker(tmp_path, permissions=PERMISSIONS) as broker:
         insert = f"{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'sensor')} }} }}"
@@ -251,6 +252,7 @@ async def test_registry_that_the_tracker_may_not_read_looks_empty(tmp_path):
             assert not registry.allows_stream("s")
 
 
+@pytest.mark.slow
 async def test_unexpected_error_is_logged_and_the_subscription_restarts(fresh_broker, monkeypatch, caplog):
     registry = make_registry(fresh_broker.http)
     monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_RETRY_DELAY_S", 0.05)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import zlib
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
@@ -135,6 +136,7 @@ def test_consumers_joining_between_two_batches_share_a_compressor():
     assert len({id(newcomer.blocks[-1]) for newcomer in newcomers}) == 1
 
 
+@pytest.mark.slow
 def test_number_of_compressors_is_bounded():
     world = CompressedStream()
     for index in range(200):

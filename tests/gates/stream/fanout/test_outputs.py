@@ -49,7 +49,8 @@ def max_unread_bytes(port):
     )
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("path", "header"),
     [
@@ -91,6 +92,7 @@ async def _ids(consumer, count, *, lines=False):
     return results
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_slow_consumer_is_disconnected_if_its_unsent_events_were_evicted_from_the_history():
     async with serving({"history_items": 5}, gate={"unread_bytes": 100_000}) as port:
@@ -162,6 +164,7 @@ async def _ids_to_the_end(consumer):
     return results
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_slow_consumer_is_disconnected_if_the_policy_for_unread_data_is_close():
     async with serving(gate={"unread_bytes": 100_000, "unread": "close"}) as port:
@@ -244,6 +247,7 @@ async def test_compressed_replay_cache_drops_evicted_events_and_obeys_the_histor
         assert len(output._cached_replay_chunks) == 1
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_no_events_are_written_after_response_has_ended():
     async with serving({"history_bytes": 1 << 30}, gate={"unread_bytes": 10_000_000}) as port:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
+import pytest
 from support.waiting import until
 
 from triplewire.broker.errors import Overloaded, Unauthorized
@@ -94,6 +95,8 @@ async def test_token_revalidation_skips_a_consumer_that_leaves_while_it_runs():
     assert [each.ended for each in (gone, there)] == [0, 1]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 async def test_streaming_response_ends_cleanly_when_its_token_expires_or_is_revoked():
     judge = FakeAuthority(short=Access("ann", expires_at=time.time() + 0.5), long=Access("bob"))
     async with serving(authority=judge) as port:

@@ -181,6 +181,8 @@ def take_random_steps(site, rng):
     return consumers
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_each_consumer_gets_each_match_once_and_in_order_or_is_told_of_a_gap(monkeypatch):
     for seed in range(examples(300)):
@@ -218,6 +220,7 @@ def serve_filters(**stream):
     return serving(stream, get_filtered_feed=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "first"),
     [("last-seen=e9", 100), ("past-events-limit=8", 400), ("last-seen=e999&past-events-limit=9", 1000)],

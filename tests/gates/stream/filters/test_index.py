@@ -76,7 +76,8 @@ def create_cache(loop, **config):
     return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time, loop.call_later)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 30))])
 def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
     rng, loop = Random(seed), SteppedLoop()

@@ -29,6 +29,7 @@ async def port(request):
         yield port
 
 
+@pytest.mark.slow
 async def test_ignored_parameters_are_named_in_the_response(port):
     for method, endpoint in (("GET", "stream"), ("HEAD", "compressed"), ("GET", "long-polling")):
         client = await port.request(method, f"/events/{endpoint}?sourse=a&source=&a%0D%0Ab=1&event-type=t&away=1")

@@ -99,6 +99,7 @@ async def test_publish_with_expect_100_continue_gets_100_and_then_200():
         assert await client.head() == 200
 
 
+@pytest.mark.slow
 async def test_body_timeout_aborts_request_without_publishing():
     async with serving(gate={"body_timeout_s": 0.05}) as port:
         client = await port.connect()

@@ -68,6 +68,7 @@ async def test_compression_is_chosen_by_endpoint_and_accept_encoding(path, accep
         assert await consumer.ids(2) == ["1", "2"]
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_compressed_consumers_joining_at_any_time_decode_all_events():
     async with serving() as port:
@@ -212,6 +213,7 @@ async def test_non_blocking_long_poll_without_events_returns_an_empty_response()
         assert client.headers["content-length"] == "0"
 
 
+@pytest.mark.slow
 async def test_long_poll_times_out_with_empty_response():
     async with serving(gate={"poll_s": 0.01}) as port:
         client = await port.connect()

@@ -94,6 +94,7 @@ async def test_relay_resumes_after_last_event_in_its_history():
     assert history_ids(local) == ["e1", "e2", "e3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("earlier_ids", [[], ["e1"]])
 async def test_relay_without_keep_continues_from_its_position_file(tmp_path, earlier_ids):
     upstream = open_memory_stream("events")

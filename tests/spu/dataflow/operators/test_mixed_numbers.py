@@ -84,7 +84,8 @@ def check_seed(seed, tally):
     assert Counter(core.subscribe(ranking).delta.added) == core.rows[ranking_id]
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("has_small_reserves", [True, False])
 def test_results_with_close_numbers_agree_with_a_new_evaluation(monkeypatch, caplog, has_small_reserves):

@@ -59,6 +59,8 @@ def assert_valid_top_rows(bag, text, order, limit, store):
     assert Counter(row[index] for row in bag.elements()) == Counter(row[index] for row in fresh.rows)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     blocks,
@@ -117,7 +119,7 @@ def test_query_with_order_by_and_limit_is_assigned_the_incremental_top_rows_eval
     assert find_label(text) == "sliced"
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("deleted_per_update", [2, 2500])
 def test_top_rows_are_refilled_after_more_rows_were_deleted_than_the_operator_keeps(deleted_per_update):
     store = embedded()

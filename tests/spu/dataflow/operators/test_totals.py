@@ -64,6 +64,8 @@ def aggregate_in_store(group, functions):
     return tuple(row)[: len(FUNCTIONS)], tuple(row)[len(FUNCTIONS) :]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @settings(max_examples=examples(800), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     some,

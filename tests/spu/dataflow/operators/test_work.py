@@ -36,7 +36,7 @@ def count_work(core, update):
     return budget.step_count - first_step + core.store.rows_read + core.store.quads_read
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -97,6 +97,8 @@ def test_group_that_takes_too_long_to_compute_continues_in_the_background(call):
         core.check()
 
 
+@pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("later_updates", [None, []])
 def test_values_of_computed_groups_are_dropped_before_the_limit_on_state_is_reached(later_updates):
     rng = Random(1)

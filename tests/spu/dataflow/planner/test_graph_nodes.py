@@ -19,7 +19,8 @@ QUADS = [
 ]
 
 
-@pytest.mark.quick_cases(12)
+@pytest.mark.slow
+@pytest.mark.promise_cases(24)
 @pytest.mark.parametrize(
     "outer",
     [
