@@ -44,7 +44,7 @@ class Row(ABC):
         covers: The kinds that the row stands for, from `list_kinds` in `test_table.py`.
         part: The component under which `/health` reports the path's problems.
         outage_cause: A text that the problem must have while the peer is unreachable.
-        quick: The columns that `make test` runs.
+        promised: The columns that CI runs for each change.
         broker: The program whose `/health` is watched.
         expected: The numbers that must arrive, each once.
     """
@@ -52,7 +52,7 @@ class Row(ABC):
     covers = ()
     part = ""
     outage_cause = HOST
-    quick = ()
+    promised = ()
 
     def __init__(self, site):
         self.site = site

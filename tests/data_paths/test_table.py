@@ -52,7 +52,9 @@ def find_rows():
 
 ROWS = list(find_rows())
 CELLS = [
-    pytest.param(row, column, id=f"{row.__name__}-{column}", marks=() if column in row.quick else pytest.mark.slow)
+    pytest.param(
+        row, column, id=f"{row.__name__}-{column}", marks=pytest.mark.promise if column in row.promised else ()
+    )
     for row in ROWS
     for column in COLUMNS
     if callable(getattr(row, column, None))
@@ -86,7 +88,6 @@ def outcomes(request, tmp_path_factory):
     kafka.close()
 
 
-@pytest.mark.promise_cases(10)
 @pytest.mark.timeout(1000)
 @pytest.mark.parametrize(("row", "column"), CELLS)
 def test_cell(outcomes, row, column):

@@ -50,7 +50,7 @@ class History(Recording):
 
     covers = (("history", "local"),)
     part = "history"
-    quick = ("lost_position",)
+    promised = ("lost_position",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -128,7 +128,7 @@ class FollowerHistory(Recording, Follower):
     """A follower's history, which must get every record of the leader, and not only its dataset."""
 
     covers = (("history", "replicated"),)
-    quick = ()
+    promised = ()
 
     @property
     def settings(self):

@@ -116,7 +116,7 @@ class Input(Row):
 
 class MqttInput(Input):
     covers = (("input", "MQTT"),)
-    quick = ("dies_later", "lost_position")
+    promised = ("dies_later", "lost_position")
 
     def __init__(self, site):
         super().__init__(site)
@@ -150,7 +150,7 @@ class MqttInput(Input):
 class ShortFormInput(MqttInput):
     """An input in the short form, whose numbers are read from its history. A late reading also gets a point there."""
 
-    quick = ("refuses_one",)
+    promised = ("refuses_one",)
 
     def start(self):
         form = {"sensor": "$topic", "time": "at", "values": "n,other", "history": "readings"}
@@ -202,7 +202,7 @@ class FeedInput(Input):
     """A feed whose document has the readings since the last one that the input has processed."""
 
     covers = (("input", "polled"),)
-    quick = ("dies_later",)
+    promised = ("dies_later",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -235,7 +235,7 @@ class PostedInput(Input):
 
     covers = (("input", "posted"),)
     outage_cause = "max_silence_s"
-    quick = ("no_effect",)
+    promised = ("no_effect",)
 
     def __init__(self, site):
         super().__init__(site)

@@ -61,7 +61,7 @@ class Output(Row):
 
 class WebhookOutput(Output):
     covers = (("output", "webhook"),)
-    quick = ("down_at_start", "refuses_one")
+    promised = ("down_at_start", "refuses_one")
     lost_position = CannotOccur("The output's own queue has the position, and the receiver has none.")
 
     def __init__(self, site):

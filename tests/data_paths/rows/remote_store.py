@@ -19,7 +19,7 @@ class RemoteStore(MqttInput):
 
     covers = (("store", "remote"),)
     outage_cause = "endpoint"
-    quick = ()
+    promised = ()
     lost_position = CannotOccur("The input has the position, and the store has none.")
 
     def __init__(self, site):

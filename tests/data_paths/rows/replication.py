@@ -86,7 +86,7 @@ class Copy(Row):
 
 class Follower(Copy):
     covers = (("copy", "follower"),)
-    quick = ("refuses_one",)
+    promised = ("refuses_one",)
     settings = ()  # further ones of the follower
 
     def __init__(self, site):

@@ -45,7 +45,7 @@ def read_replay_buffer(broker, name):
 class Mirror(Row):
     covers = (("stream", "relay"),)
     part = "streams"
-    quick = ("dies_later",)
+    promised = ("dies_later",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -110,7 +110,7 @@ class Mirror(Row):
 
 class SubscriptionStream(Mirror):
     covers = (("stream", "subscription"),)
-    quick = ()
+    promised = ()
     refuses_one = no_effect = CannotOccur("The broker builds the events itself, and each one enters the stream.")
     lost_position = CannotOccur("Each subscription starts with the complete results.")
 

@@ -97,10 +97,7 @@ async def publishers(request, mosquitto):
 
 with_publishers = pytest.mark.parametrize(
     "publishers",
-    [
-        "mqtt+mqtt",
-        *(pytest.param(servers, marks=pytest.mark.slow) for servers in ("kafka+kafka", "kafka+mqtt", "mqtt+kafka")),
-    ],
+    [pytest.param("mqtt+mqtt", marks=pytest.mark.promise), "kafka+kafka", "kafka+mqtt", "mqtt+kafka"],
     indirect=True,
 )
 
@@ -197,7 +194,6 @@ def pager():
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @with_publishers
 @pytest.mark.parametrize(("seed", "batch"), [(0, 1), (1, 50)])
 async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publishers, pager, tmp_path, seed, batch):
@@ -213,7 +209,6 @@ async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publish
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @with_publishers
 @pytest.mark.parametrize("batch", [1, 50])
 async def test_input_that_reconnects_first_waits_for_the_other(publishers, pager, tmp_path, monkeypatch, batch):
