@@ -32,7 +32,8 @@ pytestmark = pytest.mark.timeout(600)
 
 
 GAP = "gap"
-GAPS = ("", " ", "-", "--", "?", "NaN", "NA", "n/a", "#N/A", "<NA>", "null", "None", "Unknown", "unavailable", None)
+GAPS = ("", " ", "-", "NaN", "n/a", "#N/A", "<NA>", "null", "Unknown", "unavailable", None)
+STATE_LIKE_GAPS = ("none", "NONE", "None", "nil", "NA", "missing", "No data", "?", "--", "---")
 FAILED_NUMBERS = (
     *("41,5", "-0,5", "1,234.5", "1.234,5", "1 234", "1\xa0234,5", "1'234.5", "21.5 °C", "45%", "\u20135", "<0.5"),
     *(
@@ -68,13 +69,14 @@ VALUE_CASES = {
     "a number": (
         'unit = "kWh"',
         'suffix = "kWh"',
-        [*NUMBERS_AS_SENT, *NO_NUMBERS, ("2 kWh", 2), ("none", GAP), ("heat", REFUSED), (True, REFUSED)],
+        [*NUMBERS_AS_SENT, *NO_NUMBERS, ("2 kWh", 2), ("heat", REFUSED), (True, REFUSED)],
     ),
     "a factor": (
         "factor = 0.001",
         "factor = 0.001",
         [(815051, 815.051), ("-1.1", -0.0011), (0, 0), ("1e-6", 1e-9), (1000, 1), ("heat", REFUSED), *NO_NUMBERS],
     ),
+    "words in place of a number": ("range = [0, 1]", "", [(1, 1), *((text, GAP) for text in STATE_LIKE_GAPS)]),
     "an offset": ("offset = -273.15", "offset = -273.15", [(293.25, 20.1), (273.15, 0), ("0", -273.15), (373.15, 100)]),
     "fractions": (
         'factor = "5/9", offset = "-160/9"',
@@ -191,10 +193,11 @@ def test_values_of_an_import(engine, tmp_path, name, suffix):
 
 
 def test_values_that_an_input_and_an_import_read_differently(engine, tmp_path):
-    cases = [("none", "none", GAP), ("INF", REFUSED, float("inf")), ("\xa07", 7, REFUSED)]
+    cases = [*((text, text, GAP) for text in STATE_LIKE_GAPS), ("INF", REFUSED, float("inf")), ("\xa07", 7, REFUSED)]
     assert_values(read_as_input, [case[:2] for case in cases])
     mixed = partial(read_as_import, engine, tmp_path / "a" / "rows.jsonl", observation='datatype = "mixed"')
     assert_values(mixed, [case[::2] for case in cases])
+    assert_values(partial(read_as_input, quantity='on = "a", off = "b"'), [(text, REFUSED) for text in STATE_LIKE_GAPS])
     cases = [("0.1234567896", 1.234567896, 1.2345679), ("1e17", 1e18, REFUSED)]
     assert_values(partial(read_as_input, quantity="factor = 10"), [case[:2] for case in cases])
     scaled = partial(read_as_import, engine, tmp_path / "b" / "rows.jsonl", observation="factor = 10")
