@@ -107,7 +107,7 @@ def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResol
     paths_by_key: dict[IriPathParts, str] = {}
     for table in tables:
         series = _parse_observation_section(table, document, resolver)
-        key = series.key
+        key = _ignore_id_flags(series.key)
         if key in paths_by_key:
             table.add_validation_problem(
                 "property", f"generates the same IRIs as {paths_by_key[key]}: set `name` in one of the two"
@@ -260,10 +260,18 @@ def _feature_iri_path_parts(feature: ResourceIriSpec | None, sensor: ResourceIri
     if (
         feature is None
         or isinstance(feature.iri_expression, ConstantTerm)
-        or feature.observation_iri_parts == sensor.observation_iri_parts
+        or _ignore_id_flags(feature.observation_iri_parts) == _ignore_id_flags(sensor.observation_iri_parts)
     ):
         return ()
     return ("/", *feature.observation_iri_parts)
+
+
+def _ignore_id_flags(parts: IriPathParts) -> IriPathParts:
+    """Return parts that compare equal if they name the same columns, however a column's text is read as an ID."""
+    return tuple(
+        replace(part, is_id=False, is_trimmed=False) if isinstance(part, SourceFieldReference) else part
+        for part in parts
+    )
 
 
 def _build_qudt_quantity_rules(

@@ -23,6 +23,7 @@ TEMPERATURE_OBSERVATION = """
 property = "temperature"
 value = "v"
 """
+SPELLINGS_OF_ONE_COLUMN = ('{ column = "s" }', '{ column = "s", names = { a = "one" } }', '{ template = "at/{s}" }')
 SOSA = "http://www.w3.org/ns/sosa/"
 QUDT = "http://qudt.org/schema/qudt/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -179,6 +180,20 @@ def test_unknown_property_or_unit_rejects_the_row(tmp_path, change, reason):
     row = {"s": "a", "t": "2026-07-01", "kind": "t", "v": "1", "u": "°C"} | change
     lines, rejections = map_with_toml(tmp_path, LONG_FORMAT_MAPPING, row)
     assert (lines, rejections) == (set(), [(0, reason)])
+
+
+@pytest.mark.parametrize("trims", ["false", "true"])
+@pytest.mark.parametrize("feature", SPELLINGS_OF_ONE_COLUMN)
+@pytest.mark.parametrize("sensor", SPELLINGS_OF_ONE_COLUMN)
+def test_feature_from_the_column_of_the_sensor_is_not_part_of_the_iri(tmp_path, sensor, feature, trims):
+    head = f"trim_ids = {trims}\nfeature = {feature}" + HEAD.replace('{ column = "s" }', sensor)
+    lines, _ = map_with_toml(tmp_path, head + TEMPERATURE_OBSERVATION, {"s": "a", "t": "2026-07-01 10:00", "v": "1"})
+    assert describe_subject(lines, "observation/a/temperature/2026-07-01T08%3A00%3A00Z")
+
+
+def test_two_spellings_of_one_sensor_column_cannot_share_a_property(tmp_path):
+    with pytest.raises(MappingError, match=r"observation\[2\]\.property"):
+        form(tmp_path, f"{HEAD}{TEMPERATURE_OBSERVATION * 2}sensor = {SPELLINGS_OF_ONE_COLUMN[1]}")
 
 
 def test_feature_is_part_of_observation_iri_only_if_it_comes_from_the_row(tmp_path):
