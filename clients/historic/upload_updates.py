@@ -60,8 +60,9 @@ def build_removal(quads: Sequence[Quad]) -> str:
         if predicate == SOSA_SIMPLE_RESULT
     )
     quantity = f"?o {SOSA_RESULT} ?r . ?r a <{QUDT}QuantityValue> ; <{QUDT}numericValue> ?number ; <{QUDT}unit> ?unit"
+    is_own = 'REPLACE(STR(?o), "observation/", "result/") = REPLACE(STR(?r), "observation/", "result/")'
     return (
         f"DELETE {{ ?o {SOSA_SIMPLE_RESULT} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
         f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!BOUND(?new) || !sameTerm(?old, ?new)) "
-        f'OPTIONAL {{ {quantity} FILTER (REPLACE(STR(?o), "observation/", "result/") = STR(?r)) }} }}'
+        f"OPTIONAL {{ {quantity} FILTER ({is_own}) }} }}"
     )

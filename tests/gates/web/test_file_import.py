@@ -168,11 +168,12 @@ def test_merged_series_of_a_json_file_get_a_warning(tmp_path):
 @pytest.mark.parametrize(
     "headers", [("Temp (\u00b0C)",) * 2, ("Temp", "Temp"), ("Temp (\u00b0F)", "Temp (\u00b0C)"), ("Temp (K)", "Temp")]
 )
-def test_removals_let_a_corrected_file_replace_the_results(tmp_path, headers):
+@pytest.mark.parametrize("name", ["a.csv", "weather-observation.csv"])
+def test_removals_let_a_corrected_file_replace_the_results(tmp_path, headers, name):
     def import_file(store, header, values):
         rows = "".join(f"2024-07-15T10:0{minute}:00Z,{value}\n" for minute, value in enumerate(values))
-        (tmp_path / "a.csv").write_text(f"time,{header}\n{rows}", encoding="utf-8")
-        preview = preview_upload(tmp_path / "a.csv", DraftCorrections(), with_updates=True)
+        (tmp_path / name).write_text(f"time,{header}\n{rows}", encoding="utf-8")
+        preview = preview_upload(tmp_path / name, DraftCorrections(), with_updates=True)
         for removal, update in zip(preview["removals"], preview["updates"], strict=True):
             store.update(f"{removal} ;\n{update}")
 
