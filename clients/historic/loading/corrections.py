@@ -4,6 +4,10 @@ An observation has one *result*: its `sosa:hasSimpleResult`, and its link to a q
 number and unit. If an import contradicts any of these quads, its result replaces the whole stored one. Otherwise the
 import only adds. All other quads of the observation stay.
 
+SSN allows several links to quantities, such as an x and a y, or the same value in another unit. So a link never
+contradicts another, and the result includes only the observation's *own* quantity, which its IRI identifies, and those
+to which the import itself links.
+
 Corrections are sent before the parts. Each one deletes the old result and inserts the new one in the same update, so
 an observation never has two results or none. They are computed from the dataset, so a resumed import finds those that
 remain.
@@ -126,7 +130,7 @@ def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup) -> Overlap:
         for observation, old in fetch_results(imported_results, lookup):
             new = imported_results.get(observation, frozenset())
             if _contradicts(new, old):
-                overlap.corrections.append(Correction(observation, old, new))
+                overlap.corrections.append(Correction(observation, omit_other_quantities(old, new), new))
     return overlap
 
 
@@ -142,13 +146,27 @@ def _find_differing_subjects(stored: Store, imported_quads: Iterable[Quad]) -> s
 
 
 def _contradicts(new: Result, old: Result) -> bool:
-    stated = {(quad.subject, quad.predicate) for quad in new}
+    stated = {(quad.subject, quad.predicate) for quad in new if quad.predicate != HAS_RESULT}
     return any((quad.subject, quad.predicate) in stated for quad in old - new)
+
+
+def omit_other_quantities(stored: Result, known: Result) -> Result:
+    """Return `stored` without the quantities, and their links, that are neither its own nor described in `known`."""
+    known_subjects = {quad.subject for quad in known}
+    others = {
+        link.object
+        for link in stored
+        if link.predicate == HAS_RESULT
+        and link.object not in known_subjects
+        and _name_as_result(link.object) != _name_as_result(link.subject)
+    }
+    return frozenset(quad for quad in stored if quad.subject not in others and quad.object not in others)
 
 
 def apply_result(old: Result, new: Result) -> Result:
     """Return the result that an observation has after `new` is imported over `old`."""
-    return new if _contradicts(new, old) else old | new
+    replaced = omit_other_quantities(old, new) if _contradicts(new, old) else frozenset()
+    return (old - replaced) | new
 
 
 def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:

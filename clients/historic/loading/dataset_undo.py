@@ -28,7 +28,13 @@ from triplewire.clients.sparql import SparqlClient
 from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT, Overlap, send_corrections
 from .import_log import ImportRecord
 from .insert_data import build_insert_updates
-from .previous_results import PreviousResult, Withdrawal, read_previous_results, save_previous_results
+from .previous_results import (
+    PreviousResult,
+    Withdrawal,
+    read_original_results,
+    read_previous_results,
+    save_previous_results,
+)
 from .retries import send_with_retries
 from .stored_readings import (
     BrokerLookup,
@@ -77,8 +83,15 @@ def record_overlap(
         record.created_ns = record.last_run_ns
         record.save()
     previous_results = {} if is_first_run else read_previous_results(record)
+    # If the result of an earlier run is intact, it is not a previous result, or the undo would restore it.
+    intact = set() if is_first_run else {each.observation for each in overlap.corrections if not each.added_quads}
+    original_results = read_original_results(record, intact)
     for correction in overlap.corrections:
-        previous_results[correction.observation] = PreviousResult(correction.old, record.last_run_ns)
+        previous = PreviousResult(correction.old, record.last_run_ns)
+        if correction.observation in intact:
+            earlier = previous_results.get(correction.observation, original_results[correction.observation])
+            previous = PreviousResult(earlier.quads | correction.removed_quads, earlier.time_ns)
+        previous_results[correction.observation] = previous
     save_previous_results(record, previous_results.values())
     if is_first_run:
         record.save_present_lines(overlap.read_present_lines())

@@ -23,6 +23,7 @@ from .corrections import (
     apply_result,
     fetch_results,
     format_lines,
+    omit_other_quantities,
     read_results,
 )
 from .import_log import ImportRecord
@@ -46,6 +47,15 @@ def read_previous_results(record: ImportRecord) -> dict[Observation, PreviousRes
             if quad.predicate in (SIMPLE_RESULT, HAS_RESULT):
                 results[quad.subject, quad.graph_name] = PreviousResult(quads, time_ns)
     return results
+
+
+def read_original_results(
+    record: ImportRecord, observations: Collection[Observation]
+) -> dict[Observation, PreviousResult]:
+    """Return the part of an import's result that each of `observations` had before the import's first run."""
+    subjects = {str(subject).encode() for subject, _ in observations}
+    results = read_results(ImportedQuads(record.read_present_blocks), subjects) if subjects else {}
+    return {each: PreviousResult(results.get(each, frozenset()), record.created_ns) for each in observations}
 
 
 def save_previous_results(record: ImportRecord, results: Iterable[PreviousResult]) -> None:
@@ -94,11 +104,10 @@ class Withdrawal:
         subjects = {str(subject).encode() for subject, _ in corrected}
         for other, results in zip(later_records, later_previous_results, strict=True):
             self._later_imports.append(_LaterImport(other, results, read_results(other.open_quads(), subjects)))
-        present_results = read_results(ImportedQuads(record.read_present_blocks), subjects)
+        starts = read_original_results(record, corrected) | previous_results
         for observation, result in read_results(record.open_quads(), subjects).items():
             if observation in corrected:
-                unchanged = PreviousResult(present_results.get(observation, frozenset()), record.created_ns)
-                self._replay(observation, result, previous_results.get(observation, unchanged))
+                self._replay(observation, result, starts[observation])
 
     def _replay(self, observation: Observation, withdrawn: Result, start: PreviousResult) -> None:
         result = start.quads
@@ -121,9 +130,10 @@ class Withdrawal:
     def find_corrections(self, lookup: QuadLookup) -> Iterator[Correction]:
         """Yield the changes to the dataset. A result that someone else has changed or deleted is left alone."""
         for observation, stored in fetch_results(self._final_results, lookup):
-            result = self._final_results[observation]
-            if stored != result and stored <= self._known_quads[observation]:
-                yield Correction(observation, stored, result)
+            result, known_quads = self._final_results[observation], self._known_quads[observation]
+            old = omit_other_quantities(stored, known_quads)
+            if old != result and old <= known_quads:
+                yield Correction(observation, old, result)
 
     def update_later_records(self) -> None:
         """Save the previous results that the later imports have without the withdrawn one."""

@@ -18,6 +18,19 @@ RESULTS = f"{SOSA} SELECT * {{ ?o sosa:hasSimpleResult ?value ; sosa:hasResult/<
 PROVISIONAL = {("lab", 8): 115, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): -999}
 VALIDATED = {("lab", 8): 11.5, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): 21, ("hall", 10): 22}
 UNITS = {"utc": "DEG_F", "celsius": "DEG_C", "plain": None}
+LAB_OBSERVATIONS = "WHERE { ?o sosa:madeBySensor <http://example.org/sensor/lab> }"
+AXIS_MAPPING = f"""
+prefixes: {{ sosa: "http://www.w3.org/ns/sosa/", qudt: "{QUDT}" }}
+mappings:
+  observation:
+    sources: [[FILE~csv]]
+    s: http://example.org/$(room)
+    po: [[a, sosa:Observation], [sosa:hasResult, http://example.org/$(room)/AXIS~iri]]
+  quantity:
+    sources: [[FILE~csv]]
+    s: http://example.org/$(room)/AXIS
+    po: [[a, qudt:QuantityValue], [qudt:numericValue, $(t), xsd:integer]]
+"""
 
 
 def write_readings(name, readings):
@@ -87,6 +100,71 @@ def test_triples_of_others_and_of_other_graphs_stay(site):
     site.import_file("validated", "utc")
     assert count_replaced(site.output) == 2
     assert others <= site.read_all()
+
+
+def link_second_quantity(site):
+    before = site.read_all()
+    quantity = f"<urn:kelvin> a <{QUDT}QuantityValue> ; <{QUDT}numericValue> 293"
+    site.client.update(f"{SOSA} INSERT {{ ?o sosa:hasResult <urn:kelvin> . {quantity} }} {LAB_OBSERVATIONS}")
+    return site.read_all() - before
+
+
+@pytest.mark.parametrize("mapping", ["celsius", "plain"])
+@pytest.mark.parametrize("file", ["provisional", "validated"])
+def test_link_to_another_quantity_stays_through_imports_and_undos(site, mapping, file):
+    expected = site.compute_result([("provisional", mapping), (file, mapping)])
+    empty = site.compute_result([])
+    site.import_file("provisional", mapping)
+    links = link_second_quantity(site)
+    site.import_file(file, mapping)
+    assert site.read_all() == expected | links
+    for id_ in site.list_ids():
+        assert site.run("undo", id_) == 0
+    assert site.read_all() == empty | links
+
+
+@pytest.mark.parametrize("is_linked_first", [False, True])
+def test_undo_of_a_correction_ignores_what_happened_to_other_links(site, is_linked_first):
+    site.import_file("provisional", "celsius")
+    expected = site.read_all()
+    if is_linked_first:
+        link_second_quantity(site)
+    site.import_file("validated", "celsius")
+    if is_linked_first:
+        site.client.update("DELETE WHERE { ?s ?p <urn:kelvin> . <urn:kelvin> ?q ?o }")
+    else:
+        expected |= link_second_quantity(site)
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    assert site.read_all() == expected
+
+
+def test_two_mappings_give_one_observation_a_quantity_each(site):
+    def read_numbers():
+        query = f"{SOSA} SELECT ?n {{ ?o sosa:hasResult/<{QUDT}numericValue> ?n }} ORDER BY ?n"
+        return [row["n"] for row in site.client.rows(query)]
+
+    for number, axis in enumerate("xyx", 1):
+        write_readings(f"step{number}", {("lab", 8): number})
+        Path("axis.yml").write_text(AXIS_MAPPING.replace("AXIS", axis).replace("FILE", f"step{number}.csv"))
+        assert site.run("--mapping", "axis.yml", "--no-spark") == 0
+    assert read_numbers() == [2, 3]
+    first, second, third = site.list_ids()
+    for id_, numbers in (third, [1, 2]), (first, [2]), (second, []):
+        assert site.run("undo", id_) == 0
+        assert read_numbers() == numbers
+
+
+@pytest.mark.parametrize("earlier", [[], ["provisional"]])
+def test_undo_of_a_repeated_import_restores_only_the_values_of_others(site, earlier):
+    add_value = f"{SOSA} INSERT {{ ?o sosa:hasSimpleResult 68 }} {LAB_OBSERVATIONS}"
+    for name in (*earlier, "validated"):
+        site.import_file(name, "celsius")
+    site.client.update(add_value)
+    site.import_file("validated", "celsius")
+    assert count_replaced(site.output) == 2
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    rows = site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }}")
+    assert sorted(row["v"] for row in rows) == sorted([68, 68, *(PROVISIONAL.values() if earlier else ())])
 
 
 def test_undo_keeps_a_value_that_someone_else_has_set_since(site):
