@@ -37,6 +37,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         TooManyRequests               429
         DeadlineExceeded              504
           UpdateTimedOut                   limits.update_s; nothing has changed
+          WaitTimedOut                     scheduler.timeout_s; the request has not run
         ShuttingDown                  503
         NotTheJournalWriter           503  another broker is the writer; nothing has changed
         UpdateOutcomeUnknown          503  the writer changed; the update may have been applied
@@ -46,6 +47,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           DirectoryInUse                   another process has locked the data directory
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
+            EndpointDown                   it accepts no connection
           EndpointRefusedUpdate            it takes other updates
         SubscriptionEvaluationFailed  500
       CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
@@ -333,6 +335,10 @@ class UpdateTimedOut(DeadlineExceeded):
     """An update's own work took longer than `limits.update_s`, so the update has changed nothing."""
 
 
+class WaitTimedOut(DeadlineExceeded):
+    """The request waited for its turn for longer than `scheduler.timeout_s`, and has not run."""
+
+
 class ShuttingDown(Overloaded):
     """The broker is shutting down and accepts no new requests."""
 
@@ -403,6 +409,10 @@ class EndpointUnavailable(EndpointError):
         super().__init__(description, endpoint_status=endpoint_status)
         self.is_reachable = is_reachable
         self.retry_after_s = retry_after_s
+
+
+class EndpointDown(EndpointUnavailable):
+    """The remote SPARQL endpoint accepts no connection, so it has not seen the request."""
 
 
 class EndpointRefusedUpdate(EndpointError):

@@ -25,13 +25,13 @@ from typing import TypeAlias, TypeVar
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import (
     BrokerError,
-    DeadlineExceeded,
     EndpointError,
     EngineError,
     NotTheJournalWriter,
     Overloaded,
     RequestError,
     StoreError,
+    WaitTimedOut,
     strip_tracebacks,
 )
 from triplewire.broker.model import (
@@ -185,7 +185,7 @@ class CoreThread:
             job.trace.end_span("wait")
         timeout_s = self._config.timeout_s
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
-            return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
+            return WaitTimedOut(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
         if isinstance(job.request, UpdateSeries):
             return execute_series(job.request, self._execute_update)
         execute = self.executor.execute_request

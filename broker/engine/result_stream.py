@@ -23,6 +23,7 @@ from triplewire.broker.errors import (
     DeadlineExceeded,
     EngineError,
     RequestTooLarge,
+    WaitTimedOut,
     strip_tracebacks,
 )
 from triplewire.broker.model import QueryForm
@@ -204,10 +205,10 @@ class QueryResultSink:
         self._buffered_bytes = 0
 
     def start_timeout(self) -> None:
-        """Start the query's time limit, or raise DeadlineExceeded if the query has waited too long for a thread."""
+        """Start the query's time limit, or raise WaitTimedOut if the query has waited too long for a thread."""
         now = time.monotonic()
         if now > self._queue_wait_deadline:
-            raise DeadlineExceeded(f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)")
+            raise WaitTimedOut(f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)")
         self._run_deadline = min(now, self.started_at) + self._run_timeout_s
         self.raise_if_canceled()
 

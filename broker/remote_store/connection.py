@@ -17,6 +17,7 @@ from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
     Conflict,
+    EndpointDown,
     EndpointError,
     EndpointRefusedUpdate,
     EndpointUnavailable,
@@ -228,7 +229,9 @@ class EndpointConnection:
                 return _reject_partial_results(response)
             body = response.read().decode("utf-8", "replace").strip()
         except httpx.HTTPError as error:
-            unreachable = EndpointUnavailable(f"the SPARQL endpoint can't be reached: {error!r}")
+            is_down = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            error_class = EndpointDown if is_down else EndpointUnavailable
+            unreachable = error_class(f"the SPARQL endpoint can't be reached: {error!r}")
             if isinstance(error, httpx.ConnectError):
                 self.record_outage(unreachable)
             elif not once:  # a request with a short timeout proves nothing about the endpoint's health

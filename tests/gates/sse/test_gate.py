@@ -11,10 +11,12 @@ import pytest
 from support.events import EventStream
 from support.raw import RawHttpConnection
 from support.sparql import Sparql
+from support.stub_endpoint import StubEndpoint
 from support.subscriber import bag, fold, values
 
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 EVENTS = {"Accept": "text/event-stream"}
+EVENT_SOURCE = EVENTS | {"User-Agent": "Mozilla/5.0", "Cache-Control": "no-cache"}
 FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"
 
 
@@ -288,10 +290,37 @@ def test_resuming_with_last_event_id_closes_the_old_stream_and_continues_its_sub
 @pytest.mark.slow
 @pytest.mark.promise
 def test_only_an_event_source_gets_a_retry_delay_instead_of_a_temporary_refusal(broker_with):
-    browser = EVENTS | {"User-Agent": "Mozilla/5.0", "Cache-Control": "no-cache"}
     with Sparql(broker_with("limits.subscriptions=1").http) as sparql, EventStream(sparql.http, ALL) as stream:
         stream.next_event()
         assert sparql.http.get("/subscribe", params={"query": ALL}, headers=EVENTS).status_code in {429, 503}
-        response = sparql.http.get("/subscribe", params={"query": ALL}, headers=browser)
+        response = sparql.http.get("/subscribe", params={"query": ALL}, headers=EVENT_SOURCE)
         assert response.status_code == 200
         assert re.fullmatch(r"retry: \d+\n\n", response.text)
+
+
+def subscribe_as_event_source(broker, query=ALL):
+    return httpx.get(f"{broker.http}/subscribe", params={"query": query}, headers=EVENT_SOURCE)
+
+
+def test_event_source_is_not_made_to_repeat_a_query_that_times_out(broker_with):
+    numbers = " ".join(map(str, range(100)))
+    query = (
+        "ASK { " + "".join(f"VALUES ?{name} {{ {numbers} }} " for name in "abcde") + "FILTER(?a + ?b + ?c + ?d < -?e) }"
+    )
+    assert subscribe_as_event_source(broker_with("limits.query_s=0.1"), query).status_code == 504
+
+
+def test_event_source_repeats_a_request_that_has_only_waited_too_long(broker_with):
+    assert subscribe_as_event_source(broker_with("scheduler.timeout_s=1e-9")).text.startswith("retry:")
+
+
+def test_event_source_repeats_a_query_only_if_the_remote_store_has_not_seen_it(broker_with):
+    endpoint = StubEndpoint()
+    try:
+        broker = broker_with(f"store.query_endpoint={endpoint.url}", f"store.update_endpoint={endpoint.url}")
+        healthy = endpoint.answer
+        endpoint.answer = lambda body: (503, "text/plain", "Query timed out") if "SELECT" in body else healthy
+        assert subscribe_as_event_source(broker).status_code == 502
+    finally:
+        endpoint.close()
+    assert subscribe_as_event_source(broker).text.startswith("retry:")
