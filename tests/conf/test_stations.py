@@ -9,9 +9,12 @@ import re
 import signal
 import subprocess
 import sys
+import tomllib
 from collections import Counter
 from contextlib import contextmanager
 from datetime import datetime
+from importlib.resources import files
+from itertools import pairwise
 from urllib.parse import urlsplit
 
 import httpx
@@ -85,7 +88,8 @@ def check_alarm(url):
     update = """INSERT { ex:drained a ex:Station ; ex:reading [ ex:property ex:bikes ; ex:value 0.0 ; ex:time ?now ] }
         WHERE { BIND(NOW() AS ?now) }"""
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
-    wait_until(lambda: get_rows(f"{url}/query", query="SELECT * { ex:drained tw:openAlarm ?alarm }"), timeout_s=60)
+    query = "SELECT * { ex:drained tw:openAlarm [ tw:value ?value ] }"
+    wait_until(lambda: get_rows(f"{url}/query", query=query), timeout_s=60)
 
 
 def check_past_sums(url, folder, key_query):
@@ -101,6 +105,25 @@ def check_past_sums(url, folder, key_query):
     assert {(row["area"], datetime.fromisoformat(row["time"])): float(row["first"]) for row in rows} == dict(expected)
 
 
+def is_inside(ring, latitude, longitude):
+    """Return whether a ray from a point to the east crosses a ring of [latitude, longitude] an odd number of times."""
+    crossings = 0
+    for (y1, x1), (y2, x2) in pairwise([*ring, ring[0]]):
+        if (y1 > latitude) != (y2 > latitude):
+            crossings += longitude < x1 + (latitude - y1) * (x2 - x1) / (y2 - y1)
+    return crossings % 2 == 1
+
+
+def test_each_station_is_on_land_and_has_an_area_and_alarms_have_a_value():
+    folder = files("triplewire.conf.stations") / "files"
+    coastlines = (files("triplewire.gates.web") / "page/vendor/land.js").read_text(encoding="utf-8")
+    rings = json.loads(coastlines.partition("LAND = ")[2].rstrip(";\n"))
+    for row in csv.DictReader((folder / "stations.csv").read_text(encoding="utf-8").splitlines()):
+        assert any(is_inside(ring, float(row["lat"]), float(row["lon"])) for ring in rings)
+        assert AREAS[row["station_id"][0]].endswith(f"/{row['area']}")
+    assert tomllib.loads((folder / "broker.toml").read_text(encoding="utf-8"))["alarms"]["empty_station"]["value"]
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_path):
@@ -108,6 +131,10 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
     with run_example(folder) as url:
         tiles = {entry["title"]: entry for entry in json.loads((folder / "dashboard.json").read_bytes())["tiles"]}
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
+        for row in get_rows(
+            f"{url}/query", query="SELECT * { ?station ex:station_id ?id OPTIONAL { ?station ex:area ?area } }"
+        ):
+            assert row["area"] == AREAS[row["id"][0]]
         check_past_sums(url, folder, tiles["Bikes by area over time"]["history"]["keyQuery"])
         # Past and live readings share one series for each station.
         assert len(get_rows(f"{url}/history/readings", last=1)) == len(read_stations(folder / "stations.csv"))
@@ -121,7 +148,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
             save_screenshots(page, "stations")
 
     with (folder / "stations.csv").open("a", encoding="utf-8") as register:
-        register.write("306,Zoo,0.015,0.05,50\n")
+        register.write("306,Zoo,40.311,-8.78,50,hills\n")
     with run_example(folder, "--verbose") as url:
         wait_until(
             lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:reading ?r }'), timeout_s=60
@@ -133,9 +160,11 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
 
 @pytest.mark.slow
 def test_failed_import_is_printed_without_verbose(tmp_path):
-    rows = [f"{number},Station {number},0.01,0.05,20" for number in range(200)]
-    rows.append("999,Beyond the pole,95,0.05,20")
-    (tmp_path / "stations.csv").write_text("\n".join(["station_id,name,lat,lon,capacity", *rows]), encoding="utf-8")
+    rows = [f"{number},Station {number},0.01,0.05,20,hills" for number in range(200)]
+    rows.append("999,Beyond the pole,95,0.05,20,hills")
+    (tmp_path / "stations.csv").write_text(
+        "\n".join(["station_id,name,lat,lon,capacity,area", *rows]), encoding="utf-8"
+    )
     (tmp_path / "past.toml").touch()  # marks the folder as the demo's
     result = subprocess.run([*PROGRAM, tmp_path], capture_output=True, text=True, timeout=120, check=False)
     assert result.returncode != 0
