@@ -56,6 +56,19 @@ def test_login_that_is_repeated_at_once_succeeds_and_a_replaced_one_has_a_code(r
     """)
 
 
+@pytest.mark.promise
+def test_guest_gets_the_same_advice_for_each_kind_of_request_and_no_name_of_a_header(run):
+    run("""
+      await broker.logOut();
+      await reach("failed");
+      const errors = await Promise.all([broker.query(QUERY), insert("g", 3)].map(reply => reply.catch(error => error)));
+      for (const { status, code, message } of [...errors, live.getSnapshot().error]) {
+        assert.deepEqual([status, code], [401, "invalid_request"]);
+        assert.doesNotMatch(message, /Authorization/);
+      }
+    """)
+
+
 def test_login_requests_one_token_and_a_wrong_secret_changes_nothing(run):
     run("""
       await Promise.all([broker.query(QUERY), insert("g", 3)]);

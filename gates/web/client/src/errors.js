@@ -5,10 +5,13 @@ const TEMPORARY_CODES = new Set(["too_many_requests", "overloaded", "shutting_do
 const TEMPORARY_STATUSES = new Set([429, 502, 503, 504]);
 const OWN_GATEWAY_CODES = new Set(["timeout", "sparql11_endpoint"]); // the broker's own 504 and 502
 const LOGIN_REFUSAL_CODES = new Set(["invalid_client", "not_admitted"]);
+// The broker addresses people who write HTTP requests themselves, but an application shows its errors to its users.
+const NO_TOKEN_DESCRIPTION = "no token: send Authorization: Bearer";
 
 /** An error response from the broker, or from a proxy in front of it. */
 export class BrokerError extends Error {
-  constructor({ error, status_code: status, error_description: description = error, results }) {
+  constructor({ error, status_code: status, error_description: text = error, results }) {
+    const description = text === NO_TOKEN_DESCRIPTION ? "log in first" : text;
     super(`${description} (${error}, ${status})`);
     this.code = error;
     this.status = status;
