@@ -15,12 +15,12 @@ export const COUNT_REMARK = isValidationEnabled ? " (including any changes of va
 const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
 /**
- * Send a query. Return { results, text } for SELECT and ASK, and { text } for CONSTRUCT and DESCRIBE.
+ * Send a query. Return { results, text, warning } for SELECT and ASK, and no `results` for CONSTRUCT and DESCRIBE.
  *
  * Aborting `signal` closes the connection, which makes the broker cancel the query.
  */
 export async function sendQuery(sparql, parameters = {}, signal = undefined) {
-  const { text, type } = await post(
+  const { text, type, warning } = await post(
     paths.query,
     "application/sparql-query",
     sparql,
@@ -28,7 +28,7 @@ export async function sendQuery(sparql, parameters = {}, signal = undefined) {
     parameters,
     signal,
   );
-  return type.includes("json") ? { results: JSON.parse(text), text } : { text };
+  return type.includes("json") ? { results: JSON.parse(text), text, warning } : { text, warning };
 }
 
 /** Send a SELECT query, and return its rows. */
@@ -74,12 +74,12 @@ async function describeUpdate(receipt) {
 }
 
 /**
- * Add an RDF document to the default graph (SPARQL 1.1 Graph Store HTTP Protocol, 5.5).
+ * Add an RDF document to the default graph (SPARQL 1.1 Graph Store HTTP Protocol, 5.5), and return the broker's warning.
  *
  * Pass `{}` as `graph` for a dataset, which names its own graphs.
  */
 export async function uploadRdf(body, mediaType, graph = { default: [""] }) {
-  await post(paths.graphs, mediaType, body, "application/json", graph);
+  return (await post(paths.graphs, mediaType, body, "application/json", graph)).warning;
 }
 
 /** Fetch the broker's explanation of how it would evaluate a subscription to a query. */
@@ -130,7 +130,7 @@ export async function getText(path, accept) {
   return (await get(path, accept)).text;
 }
 
-/** Send a GET request, and return { text, type, headers }. `parameters` maps names to lists of values. */
+/** Send a GET request, and return { text, type, headers, warning }. `parameters` maps names to lists of values. */
 export async function get(path, accept, parameters = {}, signal = undefined) {
   const headers = { ...authorizationHeader(), Accept: accept };
   // The browser's cache would keep the data beyond the login.
@@ -162,13 +162,15 @@ function buildUrl(path, parameters) {
   return query ? `${path}?${query}` : path;
 }
 
-/** Send a request. Return the body, media type and headers of its response, or throw if the status is an error. */
+/** Send a request. Return the body, media type, headers and warning of its response, or throw for an error status. */
 async function request(url, options) {
   const response = await awaitNetwork(fetch(url, options));
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) throw createError(describePasswordProxy(response) ?? text, response.status);
-  return { text, type: response.headers.get("Content-Type") ?? "", headers: response.headers };
+  const { headers } = response;
+  const warning = decodeURIComponent(headers.get("Triplewire-Warning") ?? "");
+  return { text, type: headers.get("Content-Type") ?? "", headers, warning };
 }
 
 async function readLimitedBody(response) {

@@ -20,13 +20,13 @@ export async function fetchHistories(signal, key = null) {
  * Fetch rows of a history. Each member of `parameters` is a value or a list of values, and is left out if it is null.
  *
  * @returns The `variables` and `rows`, the `cursor` for the parameter `after`, whether `limit` has cut off rows
- *   (`hasMore`), and the `missingPeriods` that the broker lacks, each [start, end] in milliseconds, where either can be
- *   infinite.
+ *   (`hasMore`), the broker's `warning`, and the `missingPeriods` that the broker lacks, each [start, end] in
+ *   milliseconds, where either can be infinite.
  */
 export async function fetchHistoryRows(name, parameters, signal) {
   const path = `${paths.history}/${encodeURIComponent(name)}`;
   const lists = Object.fromEntries(Object.entries(parameters).map(([key, value]) => [key, [value ?? []].flat()]));
-  const { text, headers } =
+  const { text, headers, warning } =
     parameters.keys || encodeParameters(lists).length > MAX_URL_PARAMETER_BYTES
       ? await postForm(`${path}/query`, RESULTS_TYPE, lists, withTimeout(signal))
       : await get(path, RESULTS_TYPE, lists, withTimeout(signal));
@@ -34,6 +34,7 @@ export async function fetchHistoryRows(name, parameters, signal) {
   return {
     variables: head.vars,
     rows: results.bindings,
+    warning,
     cursor: headers.get("Triplewire-Cursor"),
     hasMore: headers.has("Triplewire-Next-Page"),
     missingPeriods: headers.get("Triplewire-Missing")?.split(",").map(parsePeriod) ?? [],

@@ -37,12 +37,14 @@ export class Tile {
       this.shrinkButton,
     );
     this.error = el("p", { class: "query-problem notice error", role: "alert", tabindex: 0, hidden: true });
+    this.warning = el("p", { class: "query-problem notice warning", role: "status", tabindex: 0, hidden: true });
     this.status = el("p", { class: "tile-status", hidden: true });
     this.element = el(
       "article",
       { class: "tile", "aria-label": title, "data-view": view },
       this.header,
       this.error,
+      this.warning,
       this.content.display.element,
       this.status,
       createTileWarning(definition),
@@ -94,6 +96,8 @@ export class Tile {
     this.rowCount.hidden = Boolean(error || status);
     setText(this.interval, results.isRepeated ? `every ${REPEAT_INTERVAL_S} s` : "");
     setText(this.error, error);
+    this.warning.hidden = Boolean(error) || !results.brokerWarning;
+    setText(this.warning, results.brokerWarning ?? "");
     setText(this.status, status);
   }
 

@@ -50,7 +50,10 @@ class DataBrowser {
     this.histories = new HistoryList();
     this.messages = el("div", { id: "import-status", class: "data-stack", role: "status" });
     this.tableImports = el("div", { class: "data-stack" });
-    this.search = new ResourceSearch(() => this.updateVisibility());
+    this.search = new ResourceSearch(
+      () => this.updateVisibility(),
+      () => this.overview.graphNames,
+    );
     this.sample = new LiveSample(() => this.handleDataChange());
     this.overview = new DatasetOverview(isEmpty => {
       this.isEmpty = isEmpty;
@@ -117,7 +120,7 @@ class DataBrowser {
   onHide() {
     this.leaveOverview();
     this.closeDetail();
-    for (const message of this.messages.querySelectorAll(".success, .error")) message.remove();
+    for (const message of this.messages.querySelectorAll(".success, .warning, .error")) message.remove();
   }
 
   listActions() {
@@ -154,8 +157,9 @@ class DataBrowser {
       if (kind === null)
         throw new Error("unknown file extension; RDF, CSV, XLSX, JSON, Parquet, JSAP and SPARQL are supported");
       if (kind === "rdf") {
-        message.textContent = await importRdfFile(file);
-        message.classList.add("success");
+        const { summary, warning } = await importRdfFile(file);
+        message.textContent = warning ? `${summary} Warning: ${warning}` : summary;
+        message.classList.add(warning ? "warning" : "success");
         this.handleDataChange();
         return;
       }

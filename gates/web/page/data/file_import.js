@@ -83,7 +83,7 @@ const openStream = file =>
   file.name.toLowerCase().endsWith(".gz") ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file.stream();
 
 /**
- * Upload an RDF file, remember its prefixes, and return a sentence that says how many triples came.
+ * Upload an RDF file, remember its prefixes, and return a `summary` of how many triples came, and the broker's `warning`.
  *
  * Triples go into the default graph, and quads into their named graphs. The Graph Store Protocol reports no count, so
  * the page counts the triples in the file, or if it cannot parse the file, the growth of the dataset.
@@ -95,11 +95,13 @@ export async function importRdfFile(file) {
   const head = new TextDecoder().decode(bytes.slice(0, MAX_PARSED_BYTES));
   const tripleCount = bytes.byteLength <= MAX_PARSED_BYTES ? await countDocumentTriples(head).catch(() => null) : null;
   const sizeBefore = tripleCount === null ? await countStoredTriples() : NaN;
-  await uploadRdf(bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
+  const warning = await uploadRdf(bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
   rememberPrefixes(findPrefixes(head, mediaType));
-  if (tripleCount !== null) return `Imported ${pluralize(tripleCount, "triple")} from ${file.name}.`;
+  if (tripleCount !== null)
+    return { summary: `Imported ${pluralize(tripleCount, "triple")} from ${file.name}.`, warning };
   const growth = (await countStoredTriples()) - sizeBefore;
-  return `Imported ${file.name}.${growth >= 0 ? ` The dataset grew by ${pluralize(growth, "triple")}.` : ""}`;
+  const growthNote = growth >= 0 ? ` The dataset grew by ${pluralize(growth, "triple")}.` : "";
+  return { summary: `Imported ${file.name}.${growthNote}`, warning };
 }
 
 function findPrefixes(text, mediaType) {

@@ -64,6 +64,7 @@ class AggregationDisplay extends DrawingView {
       describeSilence(silence, this.history.isPast),
       describeMissingPeriods(missingPeriods),
       aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
+      aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
   }
 

@@ -65,6 +65,7 @@ export class IntervalReader {
     const readAt = Date.now();
     const response = await fetchHistoryRows(this.name, { ...this.parameters, from }, signal);
     this.readAt = readAt;
+    if (isWhole || response.warning) this.warning = response.warning;
     this.lastIntervalTime = response.rows.reduce((latest, { time }) => Math.max(latest, parseTime(time.value)), start);
     return response;
   }

@@ -45,6 +45,7 @@ export class QueryResults extends EventTarget {
     this.error = ""; // why the last run failed
     this.errorStatus = null; // the HTTP status of `error`, if it came with one
     this.warning = ""; // why the rows may be stale or incomplete
+    this.brokerWarning = ""; // the header Triplewire-Warning of the present results
     this.isBehind = false; // whether the live rows have been lacking updates for a while
     this.durationMs = null; // of a query that was run once
     this.batcher = new FrameBatcher(changes => this.applyChanges(changes));
@@ -74,7 +75,7 @@ export class QueryResults extends EventTarget {
   }
 
   get problem() {
-    return this.error || this.warning || (this.isBehind ? BEHIND_NOTE : "");
+    return this.error || this.warning || (this.isBehind ? BEHIND_NOTE : this.brokerWarning);
   }
 
   /** One of "idle", "running", "done", "live", "interrupted", "stopped" and "failed". */
@@ -127,6 +128,7 @@ export class QueryResults extends EventTarget {
       this.pendingQuery = null;
       this.reset(sparql, graphs);
       this.durationMs = durationMs;
+      this.brokerWarning = response.warning;
       if (rows.length > MAX_ROWS)
         this.warning = `Only the first ${formatNumber(MAX_ROWS)} of ${formatNumber(rows.length)} rows are shown.`;
       this.bag.fill(variables, rows.slice(0, MAX_ROWS));
@@ -145,6 +147,7 @@ export class QueryResults extends EventTarget {
     const handleChange = change => {
       if (subscription === this.pendingSubscription) this.activate(subscription, change);
       else this.batcher.push({ change, receivedAt: Date.now(), isCatchUp: this.warning !== "" });
+      this.setBrokerWarning(change.warning ?? ""); // only a repeated query has one
     };
     const onStatus = (status, error) => this.handleStatus(subscription, status, error);
     const failed = error => this.handleEnd(subscription, error.description, error.status);
@@ -200,7 +203,7 @@ export class QueryResults extends EventTarget {
     this.bag.clear();
     this.sparql = sparql;
     this.graphs = graphs;
-    this.warning = "";
+    this.warning = this.brokerWarning = "";
     this.durationMs = null;
   }
 
@@ -249,6 +252,12 @@ export class QueryResults extends EventTarget {
     this.emit("state");
   }
 
+  setBrokerWarning(warning) {
+    if (warning === this.brokerWarning) return;
+    this.brokerWarning = warning;
+    this.emit("state");
+  }
+
   setBehind(isBehind) {
     if (isBehind === this.isBehind) return;
     this.isBehind = isBehind;
@@ -260,10 +269,11 @@ export class QueryResults extends EventTarget {
   }
 }
 
-/** Run a query, and return { variables, rows, ordered }, as the initial results of a subscription have them. */
+/** Run a query, and return { variables, rows, ordered }, as a subscription has them, and the broker's `warning`. */
 async function fetchRows(sparql, graphs, signal) {
-  const results = await readRows(await sendQuery(sparql, graphs, signal));
-  return { ...results, ordered: tokenize(sparql).map(upperText).includes("ORDER") };
+  const response = await sendQuery(sparql, graphs, signal);
+  const ordered = tokenize(sparql).map(upperText).includes("ORDER");
+  return { ...(await readRows(response)), ordered, warning: response.warning };
 }
 
 /** Convert the response to any form of query into the variables and rows that a subscription to it would have. */
