@@ -7,16 +7,16 @@ export const SAMPLE_NAMESPACE = "http://example.org/triplewire/sample/";
 export const READING_INTERVAL_MS = 2000;
 const KEPT_READINGS = 60; // of each sensor
 const NAMESPACES = new Map([...COMMON_PREFIXES, ["sample", SAMPLE_NAMESPACE]]);
-// [name, latitude, longitude, mean temperature, mean wind speed]. Only the coordinates are real.
+// [name, country, latitude, longitude, mean temperature, mean wind speed]. Only the places are real.
 const STATIONS = [
-  ["Reykjavik", 64.15, -21.94, 6, 34],
-  ["Lisbon", 38.72, -9.14, 16, 22],
-  ["Nairobi", -1.29, 36.82, 24.5, 14],
-  ["Delhi", 28.61, 77.21, 29, 9],
-  ["Tokyo", 35.68, 139.69, 11, 26],
-  ["Lima", -12.05, -77.04, 20, 17],
+  ["Reykjavik", "Iceland", 64.15, -21.94, 6, 34],
+  ["Lisbon", "Portugal", 38.72, -9.14, 16, 22],
+  ["Nairobi", "Kenya", -1.29, 36.82, 24.5, 14],
+  ["Delhi", "India", 28.61, 77.21, 29, 9],
+  ["Tokyo", "Japan", 35.68, 139.69, 11, 26],
+  ["Lima", "Peru", -12.05, -77.04, 20, 17],
 ];
-const SENSORS = STATIONS.flatMap(([station, , longitude, temperature, wind]) =>
+const SENSORS = STATIONS.flatMap(([station, , , longitude, temperature, wind]) =>
   [
     { kind: "temperature", type: "Thermometer", unit: "DEG_C", mean: temperature, amplitude: 1.4 },
     { kind: "wind", type: "Anemometer", unit: "KiloM-PER-HR", mean: wind, amplitude: 5 },
@@ -29,12 +29,18 @@ const SENSOR_VALUES = `VALUES ?sensor { ${SENSORS.map(({ name }) => name).join("
 const IS_LOADED = "sample:Lisbon a sample:WeatherStation";
 const DESCRIPTIONS = [
   ...STATIONS.map(
-    ([name, latitude, longitude]) =>
-      `sample:${name} a sample:WeatherStation ; rdfs:label "${name}" ; wgs:lat ${latitude} ; wgs:long ${longitude} .`,
+    ([name, country, latitude, longitude]) =>
+      `sample:${name} a sample:WeatherStation ; rdfs:label "${name}" ; sample:location "${country}" ;
+      wgs:lat ${latitude} ; wgs:long ${longitude} .`,
   ),
   ...SENSORS.map(
     ({ name, type, station, kind, unit }) =>
       `${name} a sample:${type} ; rdfs:label "${station} ${kind}" ; sample:station sample:${station} ; qudt:hasUnit unit:${unit} .`,
+  ),
+  // A sensor has its latest value and time, so it also serves as its station's reading in the list of devices.
+  ...SENSORS.map(
+    ({ name, station, kind, unit }) =>
+      `sample:${station} sample:reading ${name} . ${name} sample:property sample:${kind} ; sample:unit unit:${unit} .`,
   ),
 ].join("\n");
 const DELETE_VALUES = `DELETE { ?sensor sample:value ?value ; sample:time ?time }

@@ -25,7 +25,7 @@ const RENDER_INTERVAL_MS = 500;
 const MIN_POLL_INTERVAL_MS = 5000;
 const POLL_INTERVAL_FACTOR = 50; // times the duration of a poll, which limits the load on the broker
 const MAX_TYPED_CHARS = 200;
-const ROW_PIXELS = { wide: 36, narrow: 90 }; // must match devices.css
+const ROW_PIXELS = { wide: 36, narrow: 90, compact: 54 }; // must match devices.css
 const NARROW_SCREEN = matchMedia("(max-width: 60rem)");
 const TOO_LARGE_NOTE = `There are more than ${formatNumber(MAX_READINGS)} readings, so only the devices with open alarms are listed.`;
 
@@ -72,9 +72,7 @@ export class DeviceList {
         renderCells(device, this.scheduleRender).forEach((nodes, column) => patchChildren(cells[column], nodes)),
     });
     this.grid.setColumns(COLUMN_TITLES);
-    const setRowHeight = () => this.grid.setRowHeight(NARROW_SCREEN.matches ? ROW_PIXELS.narrow : ROW_PIXELS.wide);
-    NARROW_SCREEN.addEventListener("change", setRowHeight);
-    setRowHeight();
+    NARROW_SCREEN.addEventListener("change", this.scheduleRender);
     const input = () => {
       this.grid.element.scrollTop = 0;
       this.showMatches();
@@ -160,6 +158,11 @@ export class DeviceList {
     this.listedDevices = assessDevices(this.devices, readingRows, this.alarms.rows(), this.histories);
     const hasPlaces = this.devices.some(({ place }) => place);
     this.element.classList.toggle("lacks-places", !hasPlaces);
+    // The second line of a compact row has room for two values, or for one and a place.
+    const isCompact = this.devices.every(({ readings }) => readings.length <= (hasPlaces ? 1 : 2));
+    this.element.classList.toggle("compact", isCompact);
+    const narrowPixels = isCompact ? ROW_PIXELS.compact : ROW_PIXELS.narrow;
+    this.grid.setRowHeight(NARROW_SCREEN.matches ? narrowPixels : ROW_PIXELS.wide);
     const alarmCount = this.devices.filter(({ alarms }) => alarms.length > 0).length;
     const silentCount = this.devices.filter(({ isSilent }) => isSilent).length;
     const badges = [
