@@ -136,7 +136,7 @@ def test_trig_and_nquads_files_keep_their_named_graphs(page, broker):
         page.evaluate(DROP_FILE, ["main", name, text])
         expect(page.locator("#import-status")).to_contain_text(f"triples from {name}")
     expect(page.get_by_label("Graph", exact=True).locator("option")).to_have_text(
-        ["Default graph", "http://example.org/g", "http://example.org/h", "urn:n"]
+        ["All graphs", "Default graph", "http://example.org/g", "http://example.org/h", "urn:n"]
     )
     count_query = "SELECT ?g (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } GROUP BY ?g"
     response = httpx.get(
@@ -158,7 +158,7 @@ def test_subscribing_to_a_class_in_the_overview_queries_the_selected_named_graph
     post_update(broker, text)
     select_tab(page, "Update")
     select_tab(page, "Data")  # refreshes the overview
-    expect(page.get_by_label("Graph", exact=True)).to_have_value("urn:g")  # the default graph is empty
+    page.get_by_label("Graph", exact=True).select_option("urn:g")
     page.get_by_role("button", name="View live: Inner").click()
     expect(result_cells(page)).to_have_text(["a", "1"])
 

@@ -141,7 +141,7 @@ def test_results_are_grouped_by_message_with_the_worst_severity_first(page, axe)
     )
     expect(rows(open_group(page, "A room has only sensors"))).to_have_text(["Kitcheninverse of inchair"])
     expect(rows(open_group(page, "A sensor must be in a room"))).to_have_text(
-        ["Blank node…inboxDefault", "ThermometeringardenDefault", "t2inroofDefault", "North probeincellarnorth"]
+        ["SpareinboxDefault", "ThermometeringardenDefault", "t2inroofDefault", "North probeincellarnorth"]
     )
     audit(page, axe, "report")
 
@@ -155,7 +155,7 @@ def test_groups_and_their_rows_follow_updates_incrementally(page, broker, axe):
     expect(messages(page)).to_have_count(3)
     expect(group.locator("summary")).to_be_focused()
     evaluations = list_evaluations(broker)
-    assert len(evaluations) == 5
+    assert len(evaluations) == 6
     assert not any(evaluation.startswith("full") for evaluation in evaluations)
 
     update(broker, "DROP ALL")
@@ -189,7 +189,7 @@ def test_report_of_one_graph_can_be_selected_and_ends_with_that_graph(page, brok
 
 
 def test_blank_focus_node_shows_its_triples(page, axe):
-    click_button(open_group(page, "A sensor must be in a room"), "Blank node…")
+    click_button(open_group(page, "A sensor must be in a room"), "Spare")
     dialog = page.get_by_role("dialog")
     expect(dialog.locator("tbody tr")).to_have_text(
         ["shedhasThis node", "This nodeinbox", "This nodetypeSensor", "This nodelabelSpare"]
@@ -250,7 +250,7 @@ def test_resource_page_lists_its_results_and_marks_the_triples_at_fault(page, br
 def test_reports_and_inferred_graphs_are_not_shown_as_data(page, broker):
     update(broker, "INSERT DATA { GRAPH <urn:triplewire:reports> { :own :p 1 } }")
     select_tab(page, "Data")
-    expect(page.locator("#graph option")).to_have_text(["Default graph", NORTH, "urn:triplewire:reports"])
+    expect(page.locator("#graph option")).to_have_text(["All graphs", "Default graph", NORTH, "urn:triplewire:reports"])
     page.get_by_label("Search data").fill("ValidationResult")
     expect(page.locator(".search-results")).to_contain_text("No label")
     open_resource(page, f"{EX}t3")

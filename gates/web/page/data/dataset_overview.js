@@ -2,24 +2,26 @@
 
 import { datasetDescription } from "../api/dataset_description.js";
 import {
+  ALL_GRAPHS,
   MAX_LISTED_IRIS,
   fetchClassProperties,
   fetchGraphNames,
   fetchOwnStatistics,
   fetchStatistics,
+  locatePattern,
 } from "./dataset_statistics.js";
 import { toggleSwitch } from "../ui/controls.js";
 import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
-import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
+import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
 import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
-const MAX_TRIED_GRAPHS = 5; // in search of one that has more than an ontology
+const GRAPH_TITLES = { [ALL_GRAPHS]: "All graphs", "": "Default graph" };
 const MIN_POLL_INTERVAL_MS = 5000;
 const POLL_INTERVAL_FACTOR = 50; // times the duration of a refresh, which limits the load on the broker
 
-/** Overview of one graph, which refreshes itself while it is visible. */
+/** Overview of all graphs or of one, which refreshes itself while it is visible. */
 export class DatasetOverview {
   /** @param onRefresh Called after each refresh with whether the dataset is empty. */
   constructor(onRefresh) {
@@ -27,27 +29,20 @@ export class DatasetOverview {
     this.status = statusLine();
     this.size = el("span", { class: "muted" }, "Loading…");
     this.classTable = new CountTable("Classes", ["Class", "Instances"], (iri, count) =>
-      this.subscribeToClass(iri, count),
+      this.subscribeToClass(iri, count, this.graph),
     );
     this.propertyTable = new CountTable("Properties", ["Property", "Triples"], (iri, count) =>
-      navigate("query", { sparql: buildPropertyQuery(iri, count, this.graph), live: 1 }),
+      this.subscribeToProperty(iri, count),
     );
-    this.graphSelect = el("select", {
-      id: "graph",
-      on: {
-        change: () => {
-          this.hasChosenGraph = true;
-          this.refresh();
-        },
-      },
-    });
+    this.graphNames = [];
+    this.graphSelect = el("select", { id: "graph", on: { change: () => this.refresh() } });
     this.graphField = el(
       "div",
       { class: "tools", hidden: true },
       el("label", { for: "graph" }, "Graph"),
       this.graphSelect,
     );
-    this.showsAll = toggleSwitch("Show schema, inferred triples and blank nodes", () => this.showTables(), {
+    this.showsAll = toggleSwitch("Show schema, inferred triples and all blank nodes", () => this.showTables(), {
       hidden: true,
     });
     this.element = el(
@@ -67,7 +62,7 @@ export class DatasetOverview {
     this.latestRefreshId = 0;
   }
 
-  /** The IRI of the selected graph, or null for the default graph. */
+  /** The IRI of the selected graph, null for the default graph, or ALL_GRAPHS. */
   get graph() {
     return this.graphSelect.value || null;
   }
@@ -89,19 +84,15 @@ export class DatasetOverview {
     const refreshId = this.latestRefreshId;
     const startedAt = performance.now();
     try {
-      const [statistics, ownStatistics, graphs] = await Promise.all([
+      const graphs = await fetchGraphNames();
+      if (refreshId !== this.latestRefreshId) return;
+      this.setGraphOptions(graphs);
+      const [statistics, ownStatistics] = await Promise.all([
         fetchStatistics(this.graph),
-        fetchOwnStatistics(this.graph),
-        fetchGraphNames(),
+        fetchOwnStatistics(this.graph, this.graphNames),
       ]);
       if (refreshId !== this.latestRefreshId) return;
       const { properties, tripleCount, isComplete } = statistics;
-      const countedGraph = this.graph;
-      this.setGraphOptions(graphs);
-      const nextGraph = graphs.slice(0, MAX_TRIED_GRAPHS)[graphs.indexOf(countedGraph) + 1];
-      if (ownStatistics.properties.length === 0 && nextGraph && !this.hasChosenGraph)
-        this.graphSelect.value = nextGraph;
-      if (this.graph !== countedGraph) return void (await this.refresh());
       Object.assign(this, { statistics, ownStatistics });
       this.showTables();
       const size = pluralize(tripleCount, "triple");
@@ -145,19 +136,31 @@ export class DatasetOverview {
   }
 
   setGraphOptions(graphs) {
+    this.graphNames = graphs.filter(({ type }) => type === "uri").map(({ value }) => value);
     this.graphField.hidden = graphs.length === 0;
-    const iris = ["", ...graphs];
-    if ([...this.graphSelect.options].map(option => option.value).join("\n") === iris.join("\n")) return;
-    const { value } = this.graphSelect;
+    // Without options, the default graph is counted, which is cheaper because it has no triple twice.
+    const values = graphs.length === 0 ? [] : [ALL_GRAPHS, "", ...this.graphNames];
+    if ([...this.graphSelect.options].map(option => option.value).join("\n") === values.join("\n")) return;
+    const selected = this.graphSelect.selectedOptions[0]?.value;
     this.graphSelect.replaceChildren(
-      ...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "Default graph")),
+      ...values.map(value => el("option", { value, selected: value === selected }, GRAPH_TITLES[value] ?? value)),
     );
   }
 
-  async subscribeToClass(iri, instanceCount) {
+  async subscribeToClass(iri, instanceCount, graph = ALL_GRAPHS) {
     try {
-      const statistics = await fetchClassProperties(iri, this.graph);
-      navigate("query", { sparql: buildClassQuery(iri, instanceCount, statistics, this.graph), live: 1 });
+      const location = await locatePattern(`?instance a <${iri}>`, graph);
+      const statistics = await fetchClassProperties(iri, graph);
+      navigate("query", { sparql: buildClassQuery(iri, instanceCount, statistics, location), live: 1 });
+    } catch (error) {
+      this.status.show(error.message, true);
+    }
+  }
+
+  async subscribeToProperty(iri, tripleCount) {
+    try {
+      const location = await locatePattern(`?subject <${iri}> ?value`, this.graph);
+      navigate("query", { sparql: buildPropertyQuery(iri, tripleCount, location), live: 1 });
     } catch (error) {
       this.status.show(error.message, true);
     }
@@ -209,8 +212,15 @@ class CountTable {
   show(entries) {
     this.element.hidden = entries.length === 0;
     const rowsByIri = new Map();
+    const distinguishingPrefixes = findDistinguishingPrefixes(
+      entries.map(({ iri }) => iri),
+      true,
+    );
     for (const { iri, count, example } of entries) {
       const row = this.rowsByIri.get(iri) ?? this.createRow(iri);
+      const prefix = distinguishingPrefixes.get(iri) ?? row.knownPrefix;
+      setText(row.prefixLabel, prefix ? `${prefix}:` : "");
+      row.prefixLabel.classList.toggle("distinguishing", distinguishingPrefixes.has(iri));
       if (row.example?.value !== example?.value)
         row.exampleCell.replaceChildren(example?.type === "bnode" ? "blank node" : renderTerm(example));
       row.example = example;
@@ -228,8 +238,13 @@ class CountTable {
 
   createRow(iri) {
     const link = renderResourceLink(iri);
-    const prefix = prefixesByNamespace().get(splitIri(iri)[0]);
-    const row = { count: 0, countCell: el("td", { class: "number" }), exampleCell: el("td", { class: "example" }) };
+    const row = {
+      count: 0,
+      knownPrefix: prefixesByNamespace().get(splitIri(iri)[0]),
+      prefixLabel: el("small"),
+      countCell: el("td", { class: "number" }),
+      exampleCell: el("td", { class: "example" }),
+    };
     const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count), {
       class: "quiet",
       "aria-label": `View live: ${shortName(iri)}`,
@@ -237,7 +252,7 @@ class CountTable {
     row.element = el(
       "tr",
       {},
-      el("td", {}, el("div", { class: "term" }, prefix && el("small", {}, `${prefix}:`), link)),
+      el("td", {}, el("div", { class: "term" }, row.prefixLabel, link)),
       row.countCell,
       row.exampleCell,
       el("td", { class: "action" }, subscribeButton),

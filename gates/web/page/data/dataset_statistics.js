@@ -1,28 +1,35 @@
 // Queries that count the dataset's classes and properties. They read a limited number of triples, so that their cost
 // does not grow with the dataset.
+//
+// An argument `graph` is the IRI of a named graph, null for the default graph, or ALL_GRAPHS. A triple that is in several
+// graphs counts once.
 
 import { selectRows } from "../api/broker.js";
 import { isValidationEnabled } from "../api/settings.js";
-import { DATA_GRAPH_FILTER, nameInferredGraph } from "../rdf/derived_graphs.js";
+import { DATA_GRAPH_FILTER, writeInferredTest } from "../rdf/derived_graphs.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
-import { isSchemaTerm, writeVocabularyTest } from "./vocabularies.js";
+import { isSchemaTerm, writeSchemaClassTest, writeVocabularyTest } from "./vocabularies.js";
 
 const MAX_COUNTED_TRIPLES = 300_000;
 export const MAX_LISTED_IRIS = 200;
+export const ALL_GRAPHS = "*";
 
 /** Make a pattern match in all of the user's graphs, but not in those that the broker derives from them. */
 export const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } ${DATA_GRAPH_FILTER} }`;
-const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` : pattern);
 
-/**
- * Fetch { classes, properties, tripleCount, isComplete } for a named graph, or for the default graph if it is null.
- *
- * Each class and property is { iri, count, example }.
- */
-export async function fetchStatistics(graph = null) {
+/** Make a pattern match in `graph`. If a match is in a named graph, ?graph is its name. */
+function inGraph(graph, pattern) {
+  if (graph === ALL_GRAPHS) return inAnyGraph(pattern);
+  return graph ? `{ GRAPH <${graph}> { ${pattern} } BIND(<${graph}> AS ?graph) }` : pattern;
+}
+
+const selectDistinct = graph => (graph === ALL_GRAPHS ? "SELECT DISTINCT" : "SELECT");
+
+/** Fetch { classes, properties, tripleCount, isComplete }. Each class and property is { iri, count, example }. */
+export async function fetchStatistics(graph) {
   const countByIri = pattern =>
     selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
-    { { SELECT ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
+    { { ${selectDistinct(graph)} ?subject ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
   const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
@@ -37,15 +44,21 @@ export async function fetchStatistics(graph = null) {
 /**
  * Fetch { classes, properties } like `fetchStatistics`, but only for the asserted triples about the user's own things.
  *
- * That leaves out blank nodes, and the resources and terms of ontologies.
+ * That leaves out the resources and terms of ontologies, and blank nodes that have no class of their own.
+ *
+ * @param graphNames The IRIs in the result of `fetchGraphNames`.
  */
-export async function fetchOwnStatistics(graph) {
+export async function fetchOwnStatistics(graph, graphNames) {
+  const matchClass = `?subject a ?class FILTER(!${writeSchemaClassTest("?class")})`;
+  const hasOwnClass = `IF(BOUND(?graph), EXISTS { GRAPH ?graph { ${matchClass} } }, EXISTS { ${matchClass} })`;
   const countByIri = async (property, object, example) => {
     const triple = `?subject ${property} ${object}`;
     const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(${example}) AS ?example) {
-      { SELECT * { ${inGraph(graph, triple)} } LIMIT ${MAX_COUNTED_TRIPLES} }
-      FILTER(isIRI(?subject) && !${writeVocabularyTest("?subject")}
-        && NOT EXISTS { GRAPH <${nameInferredGraph(graph)}> { ${triple} } })
+      ${selectDistinct(graph)} ?subject ?iri ?term {
+        { SELECT * { ${inGraph(graph, triple)} } LIMIT ${MAX_COUNTED_TRIPLES} }
+        FILTER(IF(isBlank(?subject), ${hasOwnClass}, !${writeVocabularyTest("?subject")})
+          && !${writeInferredTest(triple, graph === ALL_GRAPHS ? graphNames : [graph].filter(Boolean))})
+      }
     } GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
     return toEntries(rows).filter(({ iri }) => !isSchemaTerm(iri));
   };
@@ -61,7 +74,7 @@ const toEntries = rows =>
     .filter(({ iri }) => iri?.type === "uri")
     .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
 
-/** Fetch the IRIs of the user's named graphs. The list may be incomplete for a large dataset. */
+/** Fetch the names of the user's named graphs, as terms. The list may be incomplete for a large dataset. */
 export async function fetchGraphNames() {
   // The first pattern skips a large report without reading it, but not every remote store supports an empty GRAPH.
   const pattern = isValidationEnabled
@@ -69,19 +82,30 @@ export async function fetchGraphNames() {
     : `GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER}`;
   const rows = await selectRows(`SELECT DISTINCT ?graph
     { { SELECT ?graph { ${pattern} } LIMIT ${MAX_COUNTED_TRIPLES} } } ORDER BY ?graph LIMIT ${MAX_LISTED_IRIS}`);
-  return rows.map(({ graph }) => graph.value);
+  return rows.map(({ graph }) => graph);
+}
+
+/** Find out where a pattern has matches. Return { graph } for one graph, and else { inDefaultGraph, inNamedGraphs }. */
+export async function locatePattern(pattern, graph) {
+  if (graph !== ALL_GRAPHS) return { graph };
+  const [{ inDefault, inNamed }] = await selectRows(`SELECT (EXISTS { ${pattern} } AS ?inDefault)
+    (EXISTS { GRAPH ?graph { ${pattern} } ${DATA_GRAPH_FILTER} } AS ?inNamed) {}`);
+  return { inDefaultGraph: inDefault.value === "true", inNamedGraphs: inNamed.value === "true" };
 }
 
 /**
  * Fetch the properties of a sample of a class's instances, as { properties, sampleSize }.
  *
- * Each property is { iri, instanceCount, valueCount, example, instance }, with one of its values and one of its subjects.
+ * Each property is { iri, instanceCount, valueCount, example, instance }, with one of its values and one of its subjects,
+ * which is a blank node if there is any. An instance counts once for each graph that gives it the class.
  */
-export async function fetchClassProperties(classIri, graph = null) {
-  const rows = await selectRows(`SELECT ?iri (COUNT(DISTINCT ?instance) AS ?instances) (COUNT(*) AS ?values)
-    (SAMPLE(?value) AS ?example) (SAMPLE(?instance) AS ?anyInstance) {
-      { SELECT DISTINCT ?instance { ${inGraph(graph, `?instance a <${classIri}>`)} } LIMIT 500 }
-      ${inGraph(graph, "?instance ?iri ?value")}
+export async function fetchClassProperties(classIri, graph) {
+  const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?instances) (SUM(?count) AS ?values)
+    (SAMPLE(?anyValue) AS ?example) (MIN(?instance) AS ?anyInstance) {
+      SELECT ?iri ?instance (COUNT(*) AS ?count) (SAMPLE(?value) AS ?anyValue) {
+        { SELECT DISTINCT ?instance { ${inGraph(graph, `?instance a <${classIri}>`)} } LIMIT 500 }
+        { ${inGraph(graph, `?instance a <${classIri}> ; ?iri ?value`)} }
+      } GROUP BY ?iri ?instance ?graph
     } GROUP BY ?iri ORDER BY DESC(?instances) ?iri`);
   const properties = rows
     .filter(({ iri }) => iri)

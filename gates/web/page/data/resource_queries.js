@@ -4,8 +4,8 @@
 // the resource `iri` as their subject, or as their object. series_discovery.js describes series.
 
 import { selectRows } from "../api/broker.js";
-import { DATA_GRAPH_FILTER, filterInferredGraphs } from "../rdf/derived_graphs.js";
-import { QueryWriter, group } from "../rdf/query_writer.js";
+import { nameInferredGraph } from "../rdf/derived_graphs.js";
+import { QueryWriter, inGraphsOf } from "../rdf/query_writer.js";
 import { XSD } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
@@ -42,9 +42,15 @@ export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
     { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} }`;
 }
 
-/** Build the query for those rows of `buildTriplesQuery` that are only inferred. ?graph is their inferred graph. */
-export const buildInferredTriplesQuery = (iri, isIncoming, omittedLinks) =>
-  `SELECT * { GRAPH ?graph { ${triplePattern(iri, isIncoming)} } ${filterInferredGraphs("?graph")} ${omitLinks(omittedLinks)} }`;
+/**
+ * Build the query for those rows of `buildTriplesQuery` that are only inferred. ?graph is their inferred graph.
+ *
+ * @param graphs The IRIs of the named graphs that the rows are in.
+ */
+export function buildInferredTriplesQuery(iri, isIncoming, omittedLinks, graphs) {
+  const dataset = [null, ...graphs].map(graph => `FROM NAMED <${nameInferredGraph(graph)}>`).join(" ");
+  return `SELECT * ${dataset} { GRAPH ?graph { ${triplePattern(iri, isIncoming)} } ${omitLinks(omittedLinks)} }`;
+}
 
 /**
  * Build the query for what the nodes at the end of a resource's links contain, as ?link ?node ?property ?value.
@@ -82,13 +88,6 @@ export function linkPattern(writer, { iri, property, isIncoming }, variable = "?
 
 export const pathPattern = (writer, path, object) =>
   `?reading ${path.map(iri => writer.iri(iri)).join("/")} ${object} .`;
-
-/** Make patterns match in the kinds of graph that a link occurs in. */
-export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
-  if (!inNamedGraphs) return patterns;
-  const named = [`GRAPH ?graph ${group(patterns)}`, DATA_GRAPH_FILTER];
-  return inDefaultGraph ? [`${group(patterns)} UNION ${group(named)}`] : named;
-}
 
 /**
  * Build the query for the latest readings of a series, with the variables ?time, ?value and perhaps ?unit.

@@ -1,22 +1,27 @@
 // Search for resources by their IRI, label, local name or any other text, in all graphs.
 //
 // The queries run one after the other, so the labels, which are few, appear first. Further typing aborts the running
-// query, which makes the broker cancel it.
+// query, which makes the broker cancel it. Blank nodes have a query of their own, because a remote store can label
+// them anew in each result.
 
 import { selectRows } from "../api/broker.js";
-import { filterInferredGraphs } from "../rdf/derived_graphs.js";
-import { requestLabel } from "../rdf/labels.js";
-import { abbreviateIri } from "../rdf/prefixes.js";
+import { chooseLabel, requestLabel } from "../rdf/labels.js";
+import { abbreviateIri, findDistinguishingPrefixes } from "../rdf/prefixes.js";
 import { renderResourceLink, shortName } from "../rdf/term_view.js";
+import { rowKey } from "../rdf/terms.js";
 import { el, pluralize, statusLine } from "../ui/dom.js";
-import { inAnyGraph } from "./dataset_statistics.js";
+import { blankNodeButton } from "./blank_node_dialog.js";
 import { splitWords, writeTextPattern } from "./resource_search_patterns.js";
 import {
+  MAX_CANDIDATES,
   MAX_ROWS,
+  buildBlankNodeQuery,
+  buildClassesQuery,
   buildIriQuery,
   buildLabelQuery,
   buildLiteralQuery,
   buildLocalNameQuery,
+  buildSimilarNodesQuery,
 } from "./resource_search_queries.js";
 import { isVocabularyIri } from "./vocabularies.js";
 
@@ -28,9 +33,13 @@ const [CHARS_BEFORE_MATCH, CHARS_AFTER_MATCH] = [40, 80];
 
 /** Search field (`input`) and its results (`element`). */
 export class ResourceSearch {
-  /** @param onToggle Called when `isActive` may have changed. */
-  constructor(onToggle) {
+  /**
+   * @param onToggle Called when `isActive` may have changed.
+   * @param getGraphNames Returns the IRIs of the named graphs, as the overview lists them.
+   */
+  constructor(onToggle, getGraphNames) {
     this.onToggle = onToggle;
+    this.getGraphNames = getGraphNames;
     this.input = el("input", {
       type: "search",
       placeholder: "Search any text",
@@ -81,14 +90,15 @@ export class ResourceSearch {
     const { signal } = (this.controller = new AbortController());
     const iris = new Set();
     const omissions = new Set();
+    const graphNames = this.getGraphNames();
     const wordsPattern = new RegExp(splitWords(text).map(writeTextPattern).join("|"), "gu");
     this.body.replaceChildren();
     try {
-      for await (const matches of findMatches(text, signal, reason => omissions.add(reason))) {
+      for await (const matches of findMatches(text, graphNames, signal, reason => omissions.add(reason))) {
         const newMatches = matches.filter(
           ({ resource }) => iris.size < MAX_RESULTS && !iris.has(resource.value) && iris.add(resource.value),
         );
-        if (newMatches.length) this.body.append(...(await createRows(newMatches, wordsPattern, signal)));
+        if (newMatches.length) this.body.append(...(await createRows(newMatches, wordsPattern, graphNames, signal)));
         this.table.hidden = iris.size === 0;
         if (iris.size === MAX_RESULTS)
           return void this.status.show(`The first ${MAX_RESULTS} results. Type more to narrow the search.`);
@@ -106,14 +116,14 @@ export class ResourceSearch {
 }
 
 /**
- * Yield lists of the rows that match a text. The terms of ontologies come last.
+ * Yield lists of the rows that match a text. Blank nodes follow the IRIs, and the terms of ontologies come last.
  *
  * @param onOmission Called with the reason if matches may be missing, for example because a query has timed out.
  */
-async function* findMatches(text, signal, onOmission) {
+async function* findMatches(text, graphNames, signal, onOmission) {
   const vocabularyRows = [];
-  for (const buildQuery of [buildIriQuery, buildLabelQuery, buildLocalNameQuery, buildLiteralQuery]) {
-    const sparql = buildQuery(text);
+  const queries = [buildIriQuery, buildLabelQuery, buildLocalNameQuery, buildLiteralQuery].map(build => build(text));
+  for (const sparql of [...queries, buildBlankNodeQuery(text, graphNames)]) {
     if (sparql === null) continue;
     let rows;
     try {
@@ -123,6 +133,7 @@ async function* findMatches(text, signal, onOmission) {
       onOmission(error.message);
       break;
     }
+    if (rows[0]?.resource.type === "bnode") rows = mergeBlankNodeRows(rows);
     if (rows.length === MAX_ROWS) onOmission("too many texts match");
     const { own = [], vocabulary = [] } = Object.groupBy(rows, ({ resource }) =>
       isVocabularyIri(resource.value) ? "vocabulary" : "own",
@@ -133,22 +144,29 @@ async function* findMatches(text, signal, onOmission) {
   yield vocabularyRows;
 }
 
-async function createRows(matches, wordsPattern, signal) {
-  const rows = await selectRows(
-    `SELECT DISTINCT ?resource ?type { VALUES ?resource { ${matches.map(({ resource }) => `<${resource.value}>`).join(" ")} }
-    ${inAnyGraph("?resource a ?type")} FILTER(isIRI(?type))
-    FILTER NOT EXISTS { GRAPH ?inferred { ?resource a ?type } ${filterInferredGraphs("?inferred")} } } ORDER BY DESC(STRLEN(STR(?type))) ?type`,
-    signal,
-  );
+/** Merge the rows of `buildBlankNodeQuery` into one for each match, with the `title` and the `classRows` of its node. */
+function mergeBlankNodeRows(rows) {
+  const rowsByMatch = Map.groupBy(rows, row => rowKey(row, ["resource", "property", "excerpt"]));
+  return [...rowsByMatch.values()].map(matchRows => ({
+    ...matchRows[0],
+    title: chooseLabel(matchRows.map(({ title }) => title)),
+    classRows: matchRows.filter(({ type }) => type),
+  }));
+}
+
+async function createRows(matches, wordsPattern, graphNames, signal) {
+  const iris = matches.filter(({ classRows }) => !classRows).map(({ resource }) => resource.value);
+  const rows = iris.length > 0 ? await selectRows(buildClassesQuery(iris, graphNames), signal) : [];
   return matches.map(match => {
-    const iri = match.resource.value;
-    const classes = rows.filter(({ resource }) => resource.value === iri).slice(0, MAX_CLASSES);
+    const { type, value } = match.resource;
+    const classRows = match.classRows ?? rows.filter(({ resource }) => resource.value === value);
+    const classes = classRows.map(row => row.type.value).sort((a, b) => b.length - a.length || a.localeCompare(b));
     return el(
       "tr",
       {},
-      createResourceCell(match, wordsPattern),
-      el("td", {}, ...classes.map(({ type }) => classBadge(type.value))),
-      el("td", { class: "example muted" }, abbreviateIri(iri) ?? iri),
+      type === "bnode" ? createBlankNodeCell(match, wordsPattern) : createResourceCell(match, wordsPattern),
+      el("td", {}, ...renderClassBadges(classes.slice(0, MAX_CLASSES))),
+      el("td", { class: "example muted" }, type === "bnode" ? "Blank node" : (abbreviateIri(value) ?? value)),
     );
   });
 }
@@ -158,16 +176,33 @@ function createResourceCell({ resource, property, label, excerpt }, wordsPattern
   const link = renderResourceLink(resource.value);
   const cell = el("td", {}, link);
   if (!property) return cell; // the IRI matches
-  const match = el(
-    "p",
-    { class: "search-match" },
-    el("span", { title: property.value }, `${shortName(property.value)}: `),
-    el("bdi", {}, ...highlightMatches((excerpt ?? label).value, wordsPattern)),
-  );
+  const match = renderMatch(property, excerpt ?? label, wordsPattern);
   if (excerpt) cell.append(match);
   else requestLabel(resource.value, shownLabel => shownLabel !== label.value && cell.append(match));
   return cell;
 }
+
+function createBlankNodeCell(match, wordsPattern) {
+  const { title, property, excerpt } = match;
+  const control = blankNodeButton(title, () => writeNodePattern(match));
+  return el("td", {}, control, title !== excerpt.value && renderMatch(property, excerpt, wordsPattern));
+}
+
+/** Write the pattern that binds ?node to the blank node of a match, by its position among the nodes with that text. */
+async function writeNodePattern(match) {
+  const sparql = buildSimilarNodesQuery(match);
+  const rows = await selectRows(`${sparql} LIMIT ${MAX_CANDIDATES}`);
+  const position = rows.findIndex(({ node }) => node.value === match.resource.value);
+  return `{ ${sparql} OFFSET ${Math.max(0, position)} LIMIT 1 }`;
+}
+
+const renderMatch = (property, text, wordsPattern) =>
+  el(
+    "p",
+    { class: "search-match" },
+    el("span", { title: property.value }, `${shortName(property.value)}: `),
+    el("bdi", {}, ...highlightMatches(text.value, wordsPattern)),
+  );
 
 /** Cut a text around its first match, and return its parts, with each match as a `mark` element. */
 function highlightMatches(text, wordsPattern) {
@@ -187,4 +222,10 @@ function highlightMatches(text, wordsPattern) {
   return [...parts, excerpt.slice(position), end < text.length && "…"];
 }
 
-export const classBadge = iri => el("span", { class: "badge class-badge" }, renderResourceLink(iri));
+/** Render a badge for each class of a resource. Classes with the same local name get their prefixes. */
+export function renderClassBadges(iris) {
+  const prefixes = findDistinguishingPrefixes(iris, true);
+  return iris.map(iri =>
+    el("span", { class: "badge class-badge" }, prefixes.has(iri) && `${prefixes.get(iri)}:`, renderResourceLink(iri)),
+  );
+}

@@ -1,14 +1,15 @@
 // The queries of the search for resources. The broker has no index of texts, so each query reads all its candidates.
 
-import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
-import { LABEL_PATTERN } from "../rdf/labels.js";
+import { DASHBOARDS_GRAPH, writeInferredTest } from "../rdf/derived_graphs.js";
+import { LABEL_PATH, LABEL_PATTERN } from "../rdf/labels.js";
 import { isValidIri, knownPrefixes } from "../rdf/prefixes.js";
+import { serializeTerm } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 import { splitWords, writeIriPattern, writeTextPattern } from "./resource_search_patterns.js";
 import { writeVocabularyTest } from "./vocabularies.js";
 
 export const MAX_ROWS = 200;
-const MAX_CANDIDATES = 5000; // a query stops after this many matches, and ranks those
+export const MAX_CANDIDATES = 5000; // a query stops after this many matches, and ranks those
 const FETCHED_CONTEXT_CHARS = 500; // on either side of a match, because a literal can have megabytes
 
 /** Build the query for the resources with a label that contains each word of a text, as ?resource ?property ?label. */
@@ -38,21 +39,44 @@ export function buildLocalNameQuery(text) {
 }
 
 /** Build the query for any literal that contains each word of a text. ?excerpt is its part around the first word. */
-export function buildLiteralQuery(text) {
+export function buildLiteralQuery(text, resourceTest = "isIRI") {
   const patterns = splitWords(text).map(writeTextPattern);
   const fromFirstWord = JSON.stringify(`${patterns[0]}.*`);
   return `SELECT ?resource ?property ?excerpt {
-    { ${buildRankedQuery(`${inAnyGraph("?resource ?property ?label")} FILTER(isLiteral(?label))`, patterns)} }
+    { ${buildRankedQuery(`${inAnyGraph("?resource ?property ?label")} FILTER(isLiteral(?label))`, patterns, resourceTest)} }
     BIND(STRLEN(REPLACE(STR(?label), ${fromFirstWord}, "", "s")) - ${FETCHED_CONTEXT_CHARS} AS ?start)
     BIND(SUBSTR(STR(?label), IF(?start > 0, ?start, 1), ${2 * FETCHED_CONTEXT_CHARS}) AS ?excerpt)
   } ORDER BY STRLEN(STR(?label)) ?excerpt`;
 }
 
+/** Write the pattern for the asserted classes of ?resource, as ?type. `graphNames` is as for `writeInferredTest`. */
+const matchClasses = graphNames => `${inAnyGraph("?resource a ?type")}
+  FILTER(isIRI(?type) && !${writeInferredTest("?resource a ?type", graphNames)})`;
+
+/** Build the query for the classes of some IRIs, as ?resource ?type. */
+export const buildClassesQuery = (iris, graphNames) =>
+  `SELECT DISTINCT ?resource ?type { VALUES ?resource { ${iris.map(iri => `<${iri}>`).join(" ")} } ${matchClasses(graphNames)} }`;
+
+/**
+ * Build the query for the blank nodes with a literal that contains each word of a text.
+ *
+ * A later query could not name these nodes, so a match also has a row for each ?title and each ?type of its node.
+ */
+export const buildBlankNodeQuery = (text, graphNames) => `SELECT DISTINCT ?resource ?property ?excerpt ?title ?type {
+  { ${buildLiteralQuery(text, "isBlank")} }
+  OPTIONAL { { ${inAnyGraph(`?resource ${LABEL_PATH} ?title`)} } UNION { ${matchClasses(graphNames)} } }
+} ORDER BY STRLEN(?excerpt) ?excerpt`;
+
+/** Build the query for each blank ?node that has the same matching text as a row of `buildBlankNodeQuery`. */
+export const buildSimilarNodesQuery = ({ property, excerpt }) => `SELECT DISTINCT ?node {
+  ${inAnyGraph(`?node <${property.value}> ?text`)} FILTER(isBlank(?node) && CONTAINS(STR(?text), ${serializeTerm(excerpt)}))
+} ORDER BY ?node`;
+
 /** Build the query for the solutions of a graph pattern whose ?label matches each regular expression, shortest first. */
-function buildRankedQuery(graphPattern, patterns) {
+function buildRankedQuery(graphPattern, patterns, resourceTest = "isIRI") {
   const matchesAll = patterns.map(pattern => `REGEX(STR(?label), ${JSON.stringify(pattern)})`).join(" && ");
   return `SELECT ?resource ?property ?label {
-    { SELECT DISTINCT ?resource ?property ?label { ${graphPattern} FILTER(isIRI(?resource) && ${matchesAll}) }
+    { SELECT DISTINCT ?resource ?property ?label { ${graphPattern} FILTER(${resourceTest}(?resource) && ${matchesAll}) }
       LIMIT ${MAX_CANDIDATES} }
   } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${MAX_ROWS}`;
 }

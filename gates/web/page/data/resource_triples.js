@@ -5,7 +5,7 @@
 
 import { findInferredSource } from "../rdf/derived_graphs.js";
 import { cachedLabel, languageRank } from "../rdf/labels.js";
-import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
+import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { shortName, termText } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
@@ -33,6 +33,7 @@ export class ResourceTriples {
     this.results = new QueryResults();
     this.inferred = new QueryResults();
     this.inferredKeys = new Set();
+    this.graphs = new Set(); // the IRIs of the named graphs that have had a row
     this.namedKeys = new Set(); // of the triples that are in a named graph
     this.prefixesByIri = new Map();
     this.rowsByButton = new WeakMap();
@@ -133,7 +134,6 @@ export class ResourceTriples {
     if (sparql === this.sparql) return;
     this.sparql = sparql;
     this.largeLinks = largeLinks;
-    this.inferred.run(buildInferredTriplesQuery(this.iri, this.isIncoming, largeLinks), { isLive: true });
     this.results.run(sparql, { isLive: true });
     this.omitted.replaceChildren(
       ...largeLinks.map(link => {
@@ -166,9 +166,19 @@ export class ResourceTriples {
     const rows = this.results.rows();
     this.namedKeys = new Set(rows.filter(({ graph }) => graph).map(tripleKey));
     this.knownPrefixes = prefixesByNamespace();
-    this.prefixesByIri = findDistinguishingPrefixes(rows, this.knownPrefixes);
+    const terms = rows.flatMap(row => Object.values(row)).filter(term => term?.type === "uri");
+    this.prefixesByIri = findDistinguishingPrefixes(terms.map(({ value }) => value));
+    this.subscribeToInferred(rows);
     this.nested?.subscribe(rows, this.largeLinks);
     this.updateBlankNodeBar();
+  }
+
+  subscribeToInferred(rows) {
+    for (const { graph } of rows) if (graph?.type === "uri") this.graphs.add(graph.value);
+    const sparql = buildInferredTriplesQuery(this.iri, this.isIncoming, this.largeLinks, this.graphs);
+    if (sparql === this.inferredSparql) return;
+    this.inferredSparql = sparql;
+    this.inferred.run(sparql, { isLive: true });
   }
 
   handleInferredRows() {
@@ -221,17 +231,6 @@ function sortByLanguage(entries) {
   const rank = ({ row }) => languageRank(row.value ?? {});
   return [...Map.groupBy(entries, ({ row }) => row.property.value).values()].flatMap(group =>
     group.sort((a, b) => rank(b) - rank(a) || language(b).localeCompare(language(a))),
-  );
-}
-
-/** Return the known prefixes of IRIs that share their local name, as brick:Space and rec:Space do after inference. */
-function findDistinguishingPrefixes(rows, prefixes) {
-  const terms = rows.flatMap(row => Object.values(row)).filter(term => term?.type === "uri");
-  return new Map(
-    [...Map.groupBy(new Set(terms.map(({ value }) => value)), iri => splitIri(iri)[1]).values()]
-      .filter(iris => iris.length > 1)
-      .flat()
-      .map(iri => [iri, prefixes.get(splitIri(iri)[0])]),
   );
 }
 

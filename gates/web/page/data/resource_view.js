@@ -24,7 +24,7 @@ import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
 import { ResourcePlace } from "./resource_place.js";
 import { fetchLinks } from "./resource_queries.js";
-import { classBadge } from "./resource_search.js";
+import { renderClassBadges } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
 import { ResourceValues, findOwnUnit } from "./resource_values.js";
 import { fetchHasSensorClass, isSensorClass } from "./sensor_discovery.js";
@@ -238,7 +238,8 @@ export class ResourceView {
     const classes = listValues(typeRows);
     const inferredTypeRows = new Set(typeRows.filter(row => this.properties.isInferred(row)));
     const assertedClasses = listValues(typeRows.filter(row => !inferredTypeRows.has(row)));
-    if (assertedClasses.join() !== this.shownClasses) this.classes.replaceChildren(...assertedClasses.map(classBadge));
+    if (assertedClasses.join() !== this.shownClasses)
+      this.classes.replaceChildren(...renderClassBadges(assertedClasses));
     this.shownClasses = assertedClasses.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     const isSensor = classes.some(isSensorClass) || allSeries.length > 0 || this.recordedHistories.seriesCount > 0;

@@ -16,11 +16,11 @@
 
 import { selectRows } from "../api/broker.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
-import { QueryWriter, RDF_TYPE, group, readableName } from "../rdf/query_writer.js";
+import { QueryWriter, RDF_TYPE, group, inGraphsOf, readableName } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { unitSymbol } from "../rdf/units.js";
-import { inGraphsOf, linkPattern, pathPattern } from "./resource_queries.js";
+import { linkPattern, pathPattern } from "./resource_queries.js";
 import { isValueProperty } from "./sensor_discovery.js";
 
 export const MAX_SERIES = 50;

@@ -28,5 +28,8 @@ export const isVocabularyIri = iri => new RegExp(VOCABULARY_IRI).test(iri);
 /** Write the SPARQL expression that corresponds to `isVocabularyIri`. */
 export const writeVocabularyTest = variable => `REGEX(STR(${variable}), "${VOCABULARY_IRI}")`;
 
+/** Write the SPARQL expression that says whether a class is one of RDF, RDFS, OWL or SHACL themselves. */
+export const writeSchemaClassTest = variable => `REGEX(STR(${variable}), "^(${[RDF, RDFS, OWL, SHACL].join("|")})")`;
+
 /** Return whether a class or a property serves to define ontologies, as owl:Class and rdfs:subClassOf do. */
 export const isSchemaTerm = iri => SCHEMA_TERM.test(iri);

@@ -1,7 +1,7 @@
 // Derives the list of devices from the rows of its subscriptions. Nothing here depends on the page.
 
 import { isShapeLiteral } from "../charts/coordinates.js";
-import { languageRank } from "../rdf/labels.js";
+import { chooseLabel } from "../rdf/labels.js";
 import { readableName } from "../rdf/query_writer.js";
 import { shortName } from "../rdf/term_view.js";
 import { plainValue, termToNumber, termToTimestamp } from "../rdf/terms.js";
@@ -15,13 +15,6 @@ const groupByIri = (rows, variable) =>
     rows.filter(row => row[variable].type === "uri"),
     row => row[variable].value,
   );
-
-/** Return the text of the label that suits the user best, or undefined. */
-function chooseLabel(terms) {
-  const labels = terms.filter(term => term?.type === "literal");
-  const [label] = labels.sort((a, b) => languageRank(a) - languageRank(b) || compareNames(a.value, b.value));
-  return label && limitText(label.value);
-}
 
 /** Return the most specific place among the rows of a device's description, as { name, iri }, or null. */
 function choosePlace(rows, placeLinks) {

@@ -6,7 +6,7 @@
 import { selectRows } from "../api/broker.js";
 import { inAnyGraph } from "../data/dataset_statistics.js";
 import { DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
-import { LABEL_PROPERTIES } from "../rdf/labels.js";
+import { LABEL_PATH } from "../rdf/labels.js";
 import { isValidIri, knownPrefixes } from "../rdf/prefixes.js";
 import { INPUT_READING_LINK, findBase } from "./reading_vocabulary.js";
 
@@ -83,7 +83,7 @@ export function buildReadingsQuery(layout) {
  */
 export function buildDescriptionsQuery(layout) {
   const { bases, placeLinks } = layout;
-  const matchLabel = (subject, label) => inAnyGraph(`${subject} ${LABEL_PROPERTIES.join("|")} ${label}`);
+  const matchLabel = (subject, label) => inAnyGraph(`${subject} ${LABEL_PATH} ${label}`);
   const matchPlace = ({ iri, isIncoming }, rank) =>
     `{ ${inAnyGraph(`?device ${isIncoming ? "^" : ""}<${iri}> ?place`)} } BIND(${rank} AS ?rank)
     OPTIONAL { ${matchLabel("?place", "?placeLabel")} }`;

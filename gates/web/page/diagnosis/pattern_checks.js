@@ -1,5 +1,6 @@
 // The reasons why a triple pattern has no matches. Each check returns a finding, { title, text, fixes }, or null.
 
+import { omitInferredGraphs } from "../rdf/derived_graphs.js";
 import { checkNames } from "./near_names.js";
 import { RDF_TYPE, inGraphOf, isIri, termTexts } from "./probe.js";
 import { createFix, excerpt, listTerms, spellTerm } from "./query_text.js";
@@ -35,7 +36,8 @@ async function checkGraphs(probe, step) {
       fixes: outline.dataset ? [] : [createFix("Search the default graph", sparql, step.graph.span, "")],
     };
   }
-  const graphs = await probe.values("_graph", `GRAPH ?_graph { ${triple} }`, MAX_EXAMPLES, "");
+  const inNamedGraph = `GRAPH ?_graph { ${triple} } ${omitInferredGraphs("?_graph")}`;
+  const graphs = await probe.values("_graph", inNamedGraph, MAX_EXAMPLES, "");
   if (!graphs?.length) return null;
   const title = `The data is in ${step.graph ? "another" : "a"} named graph`;
   const location = `There are matches in ${listTerms(sparql, graphs)}`;
@@ -56,9 +58,7 @@ async function checkGraphs(probe, step) {
   );
   return {
     title,
-    text:
-      `${location}, but the query reads only the default graph. Put the patterns that have no matches inside GRAPH ?${variable} { … }, ` +
-      "or set sparql.union_default_graph = true in the broker's settings.",
+    text: `${location}, but the query reads only the default graph. Put the patterns that have no matches inside GRAPH ?${variable} { … }.`,
     fixes: isInOneGraph
       ? [createFix("Search named graphs", sparql, outline.where_span, ` GRAPH ?${variable} {${body}} `)]
       : [],
@@ -117,10 +117,9 @@ export async function checkInference(probe, step, context = "") {
     return {
       title: `${step.label} needs inference`,
       text:
-        `The data has ${description}: ${name}. Set inference.rules = ["rdfs-plus"] in the broker's settings to infer the missing triples.` +
-        (step.graph || probe.outline.dataset
-          ? " Inference covers only the default graph, so the data must be there."
-          : ""),
+        `The data has ${description}: ${name}. A broker with the embedded store infers the missing triples if its settings have ` +
+        'inference.rules = ["rdfs-plus"] and sparql.union_default_graph = false.' +
+        (step.graph || probe.outline.dataset ? " A named graph must also be listed in inference.graphs." : ""),
       fixes: [
         buildPath && createFix("Use a property path instead", probe.sparql, step.predicates[0].span, buildPath(name)),
       ],

@@ -4,7 +4,7 @@ import { selectRows } from "../api/broker.js";
 import { commonTerms } from "../rdf/common_vocabularies.js";
 import { languageRank } from "../rdf/labels.js";
 import { limitText } from "../ui/format.js";
-import { MAX_LISTED_IRIS, fetchStatistics, inAnyGraph } from "../data/dataset_statistics.js";
+import { ALL_GRAPHS, MAX_LISTED_IRIS, fetchStatistics, inAnyGraph } from "../data/dataset_statistics.js";
 
 const CACHE_LIFETIME_MS = 60_000;
 const MAX_CACHED_SUBJECTS = 100;
@@ -73,7 +73,7 @@ async function fetchVocabulary() {
   const mergeTerm = term => terms.set(term.iri, { count: 0, label: "", ...terms.get(term.iri), ...term });
   try {
     const [{ classes, properties }, definitions] = await Promise.all([
-      fetchStatistics(),
+      fetchStatistics(ALL_GRAPHS),
       selectRows(DEFINED_TERMS_QUERY),
     ]);
     // The label in the user's language comes last, and replaces the others.

@@ -1,4 +1,7 @@
 // The graphs that the broker derives from the user's graphs. broker/model/derived_graphs.py defines their names.
+//
+// With inference.hide_derived, an inferred graph matches only where a query names it. Without that setting, it also
+// matches a variable. So a query must name the inferred graphs that it needs, and filter out the others.
 
 import { isValidIri } from "./prefixes.js";
 
@@ -15,8 +18,26 @@ export const REPORT_FILTER = `FILTER(${isOfKind("?report", REPORT_GRAPH)})`;
 /** Filter that keeps only the user's own graphs in ?graph. An inferred graph only repeats triples of its source. */
 export const DATA_GRAPH_FILTER = `FILTER(isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>))`;
 
-/** Write a filter that keeps only inferred graphs in a variable. */
-export const filterInferredGraphs = variable => `FILTER(${isOfKind(variable, INFERRED_GRAPH)})`;
+/** Write a filter that keeps all graphs but the inferred ones in a variable. */
+export const omitInferredGraphs = variable => `FILTER(isBlank(${variable}) || !${isOfKind(variable, INFERRED_GRAPH)})`;
+
+/**
+ * Write the expression that says whether a triple is only inferred in ?graph, or in the default graph if that is unbound.
+ *
+ * @param graphs The IRIs that ?graph can have, in SPARQL's order. The triples of other graphs count as asserted.
+ */
+export function writeInferredTest(triple, graphs) {
+  const isInferredIn = graph => `EXISTS { GRAPH <${nameInferredGraph(graph)}> { ${triple} } }`;
+  // A binary search keeps the cost for each triple low, even with hundreds of graphs.
+  const search = iris => {
+    if (iris.length === 0) return "false";
+    if (iris.length === 1) return `IF(sameTerm(?graph, <${iris[0]}>), ${isInferredIn(iris[0])}, false)`;
+    const middle = Math.floor(iris.length / 2);
+    const isBefore = `isIRI(?graph) && STR(?graph) < ${JSON.stringify(iris[middle])}`;
+    return `IF(${isBefore}, ${search(iris.slice(0, middle))}, ${search(iris.slice(middle))})`;
+  };
+  return `IF(BOUND(?graph), ${search(graphs)}, ${isInferredIn(null)})`;
+}
 
 /** Return the IRI of the inferred graph of a named graph, or of the default graph if `source` is null. */
 export function nameInferredGraph(source) {

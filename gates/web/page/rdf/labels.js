@@ -12,7 +12,7 @@ const BATCH_SIZE = 200;
 const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer on screen
 const MAX_LABELS = 20_000; // in the cache, and in the result of a search
 const PREFERRED_LANGUAGES = [...[...navigator.languages, "en"].flatMap(expandLanguage), ""];
-export const LABEL_PROPERTIES = [
+const LABEL_PROPERTIES = [
   "http://www.w3.org/2004/02/skos/core#prefLabel",
   "http://www.w3.org/2000/01/rdf-schema#label",
   "http://schema.org/name",
@@ -21,6 +21,7 @@ export const LABEL_PROPERTIES = [
   "http://purl.org/dc/terms/title",
   "http://purl.org/dc/elements/1.1/title",
 ].map(iri => `<${iri}>`);
+export const LABEL_PATH = LABEL_PROPERTIES.join("|");
 export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES.join(" ")} }
   { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
 
@@ -127,6 +128,13 @@ export async function findByLabel(text) {
   } catch {
     return new Set(); // rows are then matched by their values only
   }
+}
+
+/** Return the text of the label that suits the user best among some terms, or undefined. */
+export function chooseLabel(terms) {
+  const labels = terms.filter(term => term?.type === "literal");
+  const [label] = labels.sort((a, b) => languageRank(a) - languageRank(b) || a.value.localeCompare(b.value));
+  return label && limitText(label.value);
 }
 
 /** Rank a label by the user's language preferences. Lower is better. */

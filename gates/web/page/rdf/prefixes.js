@@ -79,6 +79,27 @@ export function abbreviateIri(iri, prefixes = prefixesByNamespace()) {
 /** Return an IRI in SPARQL syntax, as a prefixed name if possible. */
 export const formatIri = (iri, prefixes = prefixesByNamespace()) => abbreviateIri(iri, prefixes) ?? `<${iri}>`;
 
+/**
+ * Return a map from each IRI that shares its local name with another, as brick:Space and rec:Space do, to its prefix.
+ *
+ * With `derivesPrefixes`, a namespace without a known prefix gets one. That suits a few classes, but not any resources.
+ */
+export function findDistinguishingPrefixes(iris, derivesPrefixes = false) {
+  const known = prefixesByNamespace();
+  const declared = new Map();
+  const prefixesByIri = new Map();
+  for (const namesakes of Map.groupBy(new Set(iris), iri => splitIri(iri)[1]).values()) {
+    if (namesakes.length === 1) continue;
+    for (const iri of namesakes) {
+      const [namespace] = splitIri(iri);
+      const prefix = derivesPrefixes ? choosePrefix(namespace, declared) : known.get(namespace);
+      declared.set(prefix, namespace);
+      prefixesByIri.set(iri, prefix);
+    }
+  }
+  return prefixesByIri;
+}
+
 /** Return the declared or known prefix of a namespace, or derive an unused one from its last segment. */
 export function choosePrefix(namespace, declared = new Map()) {
   const existing = prefixesByNamespace(declared).get(namespace);

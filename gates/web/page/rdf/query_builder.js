@@ -19,12 +19,12 @@ const MAX_CHART_ROWS = 50_000;
 /**
  * Build a query for the instances of a class, with a column for each mostly single-valued property.
  *
- * The third argument is the result of `fetchClassProperties`.
+ * The third argument is the result of `fetchClassProperties`, and `location` is that of `locatePattern`.
  */
-export function buildClassQuery(classIri, totalInstances, { properties, sampleSize }, graph = null) {
+export function buildClassQuery(classIri, totalInstances, { properties, sampleSize }, location) {
   const writer = new QueryWriter();
   const subject = writer.variable(classIri);
-  const hasNamedInstances = properties.some(({ instance }) => instance?.type === "uri"); // which are shown by their labels
+  const hasNamedInstances = properties.every(({ instance }) => instance?.type === "uri"); // which are shown by their labels
   const columns = properties
     .filter(({ iri }) => iri !== RDF_TYPE && !(hasNamedInstances && LABEL_PROPERTY.test(iri)))
     .filter(({ instanceCount, valueCount }) => valueCount <= 1.5 * instanceCount)
@@ -43,20 +43,20 @@ export function buildClassQuery(classIri, totalInstances, { properties, sampleSi
   const time = isEvent && required.find(({ example }) => termToTimestamp(example) !== null)?.variable;
   return writer.select(
     readableName(classIri),
-    [subject, ...columns.map(({ variable }) => variable)],
-    writer.inGraph(graph, patterns),
+    [distinctKeyword(location), subject, ...columns.map(({ variable }) => variable)],
+    writer.inLocation(location, patterns),
     [`ORDER BY ${time ? `DESC(${time}) ` : ""}${subject}`, limitClause(totalInstances, isEvent)],
   );
 }
 
 /** Build a query for the subjects and values of a property. */
-export function buildPropertyQuery(iri, tripleCount, graph = null) {
+export function buildPropertyQuery(iri, tripleCount, location) {
   const writer = new QueryWriter();
   const [subject, value] = [writer.variable("resource"), writer.variable(iri)];
   return writer.select(
     readableName(iri),
-    [subject, value],
-    writer.inGraph(graph, [`${subject} ${writer.iri(iri)} ${value} .`]),
+    [distinctKeyword(location), subject, value],
+    writer.inLocation(location, [`${subject} ${writer.iri(iri)} ${value} .`]),
     [`ORDER BY ${subject}`, limitClause(tripleCount)],
   );
 }
@@ -80,6 +80,7 @@ export function buildObservationQuery(title, sensors, properties, observationCou
   );
 }
 
+const distinctKeyword = ({ inNamedGraphs }) => inNamedGraphs && "DISTINCT"; // two graphs can have the same triple
 const limitClause = (rowCount, keepsGrowing = false) => (keepsGrowing || rowCount > MAX_ROWS) && `LIMIT ${MAX_ROWS}`;
 
 /** Rank a column for display. Values and their units come first, so that they are visible on a phone. */

@@ -1,5 +1,6 @@
 // The layout of generated queries: a title comment, prefixed names, and readable variable names.
 
+import { DATA_GRAPH_FILTER } from "./derived_graphs.js";
 import { abbreviateIri, choosePrefix, isValidIri, splitIri } from "./prefixes.js";
 import { shortName } from "./term_view.js";
 import { serializeTerm } from "./terms.js";
@@ -43,10 +44,17 @@ export const group = patterns =>
     .join("\n")
     .replace(/(?<=^|\n)/g, "  ")}\n}`;
 
+/** Make patterns match in the kinds of graph that some triples occur in. */
+export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
+  if (!inNamedGraphs) return patterns;
+  const named = [`GRAPH ?graph ${group(patterns)}`, DATA_GRAPH_FILTER];
+  return inDefaultGraph ? [`${group(patterns)} UNION ${group(named)}`] : named;
+}
+
 /** Writer of one query, which collects its prefixes and keeps its variable names unique. */
 export class QueryWriter {
   declared = new Map();
-  usedNames = new Set();
+  usedNames = new Set(["graph"]); // `inGraphsOf` uses that name
 
   /** Write an IRI, as a prefixed name if possible. Throw if it is not an IRI. */
   iri(iri) {
@@ -73,9 +81,9 @@ export class QueryWriter {
     return `?${name}`;
   }
 
-  /** Wrap patterns in GRAPH, unless `graph` is null. */
-  inGraph(graph, patterns) {
-    return graph ? [`GRAPH ${this.iri(graph)} ${group(patterns)}`] : patterns;
+  /** Make patterns match in a result of `locatePattern`. */
+  inLocation(location, patterns) {
+    return location.graph ? [`GRAPH ${this.iri(location.graph)} ${group(patterns)}`] : inGraphsOf(location, patterns);
   }
 
   /** Return the text of the query. Falsy items in the lists are skipped. */

@@ -1,17 +1,24 @@
 // The results that have one severity and one message. The page subscribes to them only while their group is open.
 
+import { blankNodeButton } from "../data/blank_node_dialog.js";
 import { queryParameters } from "../query/query_route.js";
 import { findReportSource } from "../rdf/derived_graphs.js";
+import { chooseLabel } from "../rdf/labels.js";
 import { renderCuttableLink, renderResourceLink, shortName } from "../rdf/term_view.js";
 import { QueryResults } from "../results/query_results.js";
 import { createProblemNotice } from "../results/results_status.js";
-import { button, el, pluralize, setText } from "../ui/dom.js";
+import { el, pluralize, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
-import { Grid } from "../ui/grid.js";
+import { Grid, setCellContent } from "../ui/grid.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
-import { showBlankNode } from "./blank_node_dialog.js";
-import { MAX_RESULTS, buildEditableGroupQuery, buildGroupQuery } from "./report_queries.js";
+import {
+  MAX_RESULTS,
+  buildEditableGroupQuery,
+  buildGroupQuery,
+  buildTitlesQuery,
+  writeFocusNodePattern,
+} from "./report_queries.js";
 import { messageText, renderNode, renderPath } from "./result_view.js";
 import { severityBadge } from "./severities.js";
 
@@ -66,8 +73,24 @@ export class MessageGroup {
     const loading = el("span", {}, "Loading…");
     let columns = [];
     const { severity, message } = this.terms;
+    const titles = (this.titles = new QueryResults());
+    let titleRowsByNode = new Map();
     const grid = new Grid(`${shortName(severity.value)}: ${messageText(message)}`, {
       renderCells: row => columns.map(([, renderCell]) => renderCell(row)),
+      updateCells: (row, [cell]) => {
+        if (row.resource.type !== "bnode") return;
+        const title = chooseLabel((titleRowsByNode.get(row.resource.value) ?? []).map(({ title }) => title)) ?? "";
+        if (cell.dataset.title === title) return;
+        cell.dataset.title = title;
+        setCellContent(
+          cell,
+          blankNodeButton(title, () => writeFocusNodePattern(row)),
+        );
+      },
+    });
+    titles.addEventListener("rows", () => {
+      titleRowsByNode = Map.groupBy(titles.rows(), ({ resource }) => resource.value);
+      grid.refresh();
     });
     const render = () => {
       const rows = results.rows();
@@ -78,6 +101,8 @@ export class MessageGroup {
       loading.remove();
       grid.element.hidden = rows.length === 0;
       grid.setRows(rows.length, index => rows[index]);
+      if (titles.state === "idle" && rows.some(({ resource }) => resource.type === "bnode"))
+        titles.run(buildTitlesQuery(this.report, this.terms), { isLive: true });
     };
     for (const type of ["rows", "rejected"]) results.addEventListener(type, render);
     grid.element.hidden = true;
@@ -93,15 +118,14 @@ export class MessageGroup {
 
   unsubscribe() {
     this.results?.stop();
-    this.results = null;
+    this.titles?.stop();
+    this.results = this.titles = null;
     this.body.replaceChildren();
   }
 }
 
-function renderFocusNode(row) {
-  if (row.resource.type === "uri") return renderCuttableLink(row.resource);
-  if (row.resource.type !== "bnode") return renderNode(row.resource);
-  return button("Blank node…", () => showBlankNode(row), { class: "text blank-node-button" });
+function renderFocusNode({ resource }) {
+  return resource.type === "uri" ? renderCuttableLink(resource) : renderNode(resource);
 }
 
 function renderGraph({ report }) {

@@ -3,23 +3,25 @@
 // A report can have 100,000 results, so each query either counts them or has a limit. An argument `report` is the IRI
 // of one report, or null for all that the client may read.
 
-import { REPORT_FILTER, findReportSource } from "../rdf/derived_graphs.js";
+import { inAnyGraph } from "../data/dataset_statistics.js";
+import { REPORT_FILTER } from "../rdf/derived_graphs.js";
+import { LABEL_PATH } from "../rdf/labels.js";
 import { group } from "../rdf/query_writer.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { SHACL } from "./severities.js";
 
 const MAX_REPORTS = 500;
 export const MAX_RESULTS = 1000;
-export const MAX_BLANK_NODE_TRIPLES = 50;
+const MAX_TITLES = 25 * MAX_RESULTS; // a node can have a title in each of many languages
 const PATH_AND_VALUE = [
   "OPTIONAL { ?result sh:resultPath ?path OPTIONAL { ?path sh:inversePath ?inversePath } }",
   "OPTIONAL { ?result <urn:triplewire:pathText> ?pathText }",
   "OPTIONAL { ?result sh:value ?value }",
 ];
 
-function selectFromReports(report, projection, patterns, modifiers = "") {
+function selectFromReports(report, projection, patterns, modifiers = "", dataPattern = "") {
   const filter = report ? `FILTER(?report = <${report}>)` : REPORT_FILTER;
-  return `PREFIX sh: <${SHACL}>\nSELECT ${projection}\nWHERE ${group([`GRAPH ?report ${group(patterns)}`, filter])}\n${modifiers}`;
+  return `PREFIX sh: <${SHACL}>\nSELECT ${projection}\nWHERE ${group([`GRAPH ?report ${group(patterns)}`, dataPattern, filter])}\n${modifiers}`;
 }
 
 /** Build the query for the first reports. If `selectedReport` exists, it is always among them. */
@@ -66,6 +68,16 @@ export const buildGroupQuery = (report, messageGroup) =>
     `ORDER BY ?resource ?result LIMIT ${MAX_RESULTS}`,
   );
 
+/** Build the query for each ?title of the blank focus nodes in the rows of `buildGroupQuery`. */
+export const buildTitlesQuery = (report, messageGroup) =>
+  selectFromReports(
+    report,
+    "?resource ?title",
+    [groupPattern(messageGroup), "FILTER(isBlank(?resource))"],
+    `ORDER BY ?resource ?title LIMIT ${MAX_TITLES}`,
+    inAnyGraph(`?resource ${LABEL_PATH} ?title`),
+  );
+
 /** Build the query for all results with one severity and message, which the user can edit in the Query view. */
 export const buildEditableGroupQuery = (report, messageGroup) =>
   `# Validation results\n${selectFromReports(report, "?resource ?value ?report", [
@@ -82,11 +94,6 @@ export const buildResourceQuery = iri =>
     `ORDER BY DESC(?severity = sh:Violation) ?result LIMIT ${MAX_RESULTS}`,
   );
 
-/** Build the query for the triples around a blank focus node. SPARQL cannot name that node, but can name its result. */
-export function buildBlankNodeQuery({ report, result }) {
-  const source = findReportSource(report.value);
-  const branch = triple =>
-    `{ GRAPH <${report.value}> { <${result.value}> <${SHACL}focusNode> ?node } ${source ? `GRAPH <${source}> { ${triple} }` : triple} }`;
-  return `SELECT ?subject ?property ?object { ${branch("?subject ?property ?node")} UNION ${branch("?node ?property ?object")} }
-    ORDER BY DESC(?subject) ?property LIMIT ${MAX_BLANK_NODE_TRIPLES}`;
-}
+/** Write the pattern that binds ?node to the focus node of a row of `buildGroupQuery`. */
+export const writeFocusNodePattern = ({ report, result }) =>
+  `GRAPH <${report.value}> { <${result.value}> <${SHACL}focusNode> ?node }`;
