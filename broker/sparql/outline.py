@@ -154,7 +154,7 @@ class _StepFinder:
                 yield replace(whole, alternatives=[step for step in islice(steps, MAX_STEPS) if step.terms])
             case tree.SubSelect(select):
                 # An aggregate without GROUP BY has a row even if nothing matches.
-                if select.has_group_by or not select.is_aggregate:
+                if select.has_group_by or not select.has_grouping:
                     columns = " ".join(f"?{column.variable}" for column in select.columns) or "*"
                     yield from self._find_nested(f"SELECT {columns}", _written_where_clause(select), graph)
                 yield whole

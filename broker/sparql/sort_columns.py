@@ -98,7 +98,7 @@ class _OrderedSelect:
             columns_end = select.columns[-1].end_offset
             self._columns = text[select.columns[0].start_offset : columns_end]
         else:
-            self._names = [] if select.is_aggregate else select_star_columns(parsed)
+            self._names = [] if select.has_grouping else select_star_columns(parsed)
             columns_end = select.star_text_span[1]
             self._columns = self._format_variables()
         slice_end = max([order_end, *(number.end_offset for number in (select.limit, select.offset) if number)])
@@ -174,7 +174,7 @@ class _OrderedSelect:
     def _can_be_bound(self, key: SortKey) -> bool:
         """Check that a key is not a variable that the grouping has dropped. Only ORDER BY may name such a variable."""
         select = self._select
-        if not select.is_aggregate or not isinstance(key.expression, Variable):
+        if not select.has_grouping or not isinstance(key.expression, Variable):
             return True
         names = {column.variable for column in select.columns_and_named_group_keys}
         return key.expression.name in names | {item.name for item in select.group_by if isinstance(item, Variable)}

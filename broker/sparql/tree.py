@@ -547,9 +547,14 @@ class Select:
         return set().union(*(expression.called_function_names for expression in self.expressions_outside_where))
 
     @property
+    def has_grouping(self) -> bool:
+        """Whether the query's rows are groups of solutions. HAVING alone is a filter (SPARQL 1.1 Query, 18.2.4.1)."""
+        return bool(self.has_group_by or self.functions_outside_where & AGGREGATES)
+
+    @property
     def is_aggregate(self) -> bool:
-        """Whether the query's rows are groups of solutions."""
-        return bool(self.has_group_by or self.having or self.functions_outside_where & AGGREGATES)
+        """Whether the query has GROUP BY, an aggregate or HAVING."""
+        return bool(self.having) or self.has_grouping
 
     @property
     def columns_and_named_group_keys(self) -> list[Column]:

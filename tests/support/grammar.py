@@ -43,7 +43,7 @@ GRAMMAR_RULES = {
     " | GROUP_CONCAT($DISTINCT $WHAT; SEPARATOR='')",
     "PICK": "$CONCAT | SAMPLE($DISTINCT $NUMBER) | SAMPLE($WHO)",
     "SLICE": "LIMIT $N | LIMIT $N | LIMIT $N OFFSET $N | OFFSET $N",
-    "HAVING": " |  |  | HAVING($TOTAL > $N) | HAVING($EXISTS)",
+    "HAVING": " |  |  | HAVING($TOTAL > $N) | HAVING($EXISTS) | HAVING(EXISTS { $TRIPLE FILTER($WHAT $OP ?n) })",
     "VALUES": "VALUES $WHO { $ROWS } | VALUES $WHO { $THING UNDEF } | VALUES $WHAT { $N $N }"
     " | VALUES ($WHO $WHAT) { $PAIR $PAIR $PAIR }",
     "PART": "$TRIPLE | $TRIPLE | $TRIPLE | FILTER($TEST) | FILTER($TEST) | OPTIONAL { $GROUP } | OPTIONAL { $GROUP }"
@@ -65,6 +65,7 @@ GRAMMAR_RULES = {
     " | SELECT ?k ($TOTAL AS ?n) { $GROUP } GROUP BY ($NUMBER AS ?k) $HAVING"
     " | SELECT ?s ($TOTAL AS ?n) { $GROUP } GROUP BY ?s $VALUES"
     " | SELECT ?s ($TOTAL AS ?n) { $GROUP } GROUP BY ?s ORDER BY DESC(?n) ?s LIMIT $N"
+    " | SELECT $WHO $WHAT { $GROUP } HAVING($TEST) | SELECT ?s ($NUMBER AS ?n) { $GROUP } HAVING(?n $OP $N)"
     # These make a free choice that their results do not show.
     " | SELECT (COUNT(*) AS ?n) { SELECT $DISTINCT $WHO $WHAT { $GROUP } $SLICE }"
     " | SELECT DISTINCT ?s ?v { SELECT REDUCED ?s ?v { $GROUP } }",

@@ -340,7 +340,7 @@ def _estimate_select(select: Select, where: Estimate) -> Estimate:
 
     columns = tree.variables_in_scope(select)
     rows = where.rows
-    if select.is_aggregate and len(select.group_by_variables) == len(select.group_by):
+    if select.has_grouping and len(select.group_by_variables) == len(select.group_by):
         rows = min(rows, count_combinations(select.group_by_variables))
     elif select.distinct:
         rows = min(rows, count_combinations(columns))

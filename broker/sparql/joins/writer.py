@@ -68,7 +68,7 @@ class PlanWriter:
         for node in tree.walk(query, services=False):
             if isinstance(node, tree.SubSelect) and (span := node.select.star_text_span):
                 names = sorted(name for name in tree.variables_in_scope(node.select) if not name.startswith("_:"))
-                if names and not node.select.is_aggregate:  # `*` with GROUP BY is an error that Oxigraph must see
+                if names and not node.select.has_grouping:  # `*` with GROUP BY is an error that Oxigraph must see
                     self._rewriter.replace(*span, " ".join(f"?{name}" for name in names))
 
     def write_group(self, group: GroupGraphPattern) -> None:

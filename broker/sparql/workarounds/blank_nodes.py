@@ -55,7 +55,7 @@ class BlankNodeRewriter:
                     self._rewriter.insert_before(binds[0][1], self._bind_seed(calls))
         elif isinstance(node, Select):
             calls = [call for column in node.columns if column.expression for call in _find_calls(column.expression)]
-            if len(calls) > 1 and node.is_aggregate:
+            if len(calls) > 1 and node.has_grouping:
                 self._seeds_by_call.update(dict.fromkeys(calls, _SEED_OF_GROUP))
             elif len(calls) > 1 and not node.has_trailing_values:  # those would be joined after the seed is bound
                 self._seed_binds_by_where_offset[node.where.start_offset] = self._bind_seed(calls)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from triplewire.broker.sparql.diagnosis import syntax_error
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
     Column,
+    Exists,
     Expression,
     FunctionCall,
     Select,
@@ -41,7 +44,7 @@ def expand_select_star(parsed: ParsedSparql[Select], rewriter: SparqlTextRewrite
     if (
         select.form == "SELECT"
         and select.star_text_span is not None
-        and not select.is_aggregate
+        and not select.has_grouping
         and (names := select_star_columns(parsed))
     ):
         rewriter.replace(*select.star_text_span, " ".join(f"?{name}" for name in names))
@@ -61,7 +64,8 @@ class SelectAliasInliner:
     aggregates. Call `replace_alias_with_expression` for each expression in the order of `tree.walk`, so that a column
     is complete before it is copied.
 
-    HAVING can use the name of a column too, as in Jena. The standard leaves that variable unbound.
+    HAVING can use the name of a column too, as in Jena. The standard leaves that variable unbound. Inside
+    an EXISTS, no aggregate can take the place of the name, so the constructor raises `SparqlSyntaxError`.
     """
 
     def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copier: OperandCopier) -> None:
@@ -82,6 +86,7 @@ class SelectAliasInliner:
                         earlier[item.variable] = item.expression
                         self._lengths_by_definition[item.expression] = self._measure_inlined(item.expression)
                 for condition in node.having:
+                    _refuse_alias_in_exists(parsed, condition, earlier)
                     self._find_alias_uses(condition, earlier)
                     if not condition.variables.isdisjoint(earlier):
                         self._definitions_without_register.update(earlier.values())
@@ -116,10 +121,7 @@ class SelectAliasInliner:
             or definition.exists_patterns
             or self._lengths_by_definition[definition] > _MAX_INLINED_EXPRESSION_CHARS
         ):
-            reason = (
-                f"this expression cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
-                f"SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
-            )
+            reason = f"this expression cannot use ?{name} in a query with aggregates; {_advise_subquery(name)}"
             raise syntax_error(self._query_text, expression.start_offset, reason)
         may_share = definition not in self._definitions_without_register
         text = self._copier.repeat_column(definition, expression, may_share_register=may_share)
@@ -127,3 +129,18 @@ class SelectAliasInliner:
             # False exactly if evaluating it fails.
             text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"
         self._rewriter.replace(expression.start_offset, expression.end_offset, text)
+
+
+def _refuse_alias_in_exists(parsed: ParsedSparql[Select], expression: Expression, aliases: Container[str]) -> None:
+    if isinstance(expression, Exists):
+        for name in parsed.variable_names(expression.start_offset, expression.end_offset):
+            if name in aliases:
+                reason = f"an EXISTS in HAVING cannot use the column ?{name}; {_advise_subquery(name)}"
+                raise syntax_error(parsed.text, expression.start_offset, reason)
+    elif not (isinstance(expression, FunctionCall) and expression.name in AGGREGATES):
+        for child in expression.children:
+            _refuse_alias_in_exists(parsed, child, aliases)
+
+
+def _advise_subquery(name: str) -> str:
+    return f"compute ?{name} in a subquery: SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"

@@ -91,7 +91,7 @@ def _matches_triples(element: GroupElement) -> bool:
         case UnionPattern(branches):
             return all(map(_starts_with_triples, branches))
         case SubSelect(select):
-            return (select.has_group_by or not select.is_aggregate) and _starts_with_triples(select.where)
+            return (select.has_group_by or not select.has_grouping) and _starts_with_triples(select.where)
     return isinstance(element, TriplesBlock)
 
 
@@ -100,16 +100,16 @@ def _add_graph_column(select: Select, name: str, context: GroupContext, rewriter
     if name in columns:
         return
     if select.star_text_span is not None:
-        if not select.is_aggregate:  # which Oxigraph must refuse
+        if not select.has_grouping:  # which Oxigraph must refuse
             rewriter.replace(*select.star_text_span, " ".join(f"?{column}" for column in sorted({name, *columns})))
         return
     column = f"?{name}"
     if select.has_group_by:
         span = (select.where_end_offset, select.group_by_end_offset)
         rewriter.replace(*span, f"{rewriter.text_between(*span)} {column}")
-    elif select.is_aggregate and name in context.lateral_variables:
+    elif select.has_grouping and name in context.lateral_variables:
         rewriter.insert_after(select.where_end_offset - 1, f"GROUP BY {column}")
-    elif select.is_aggregate:
+    elif select.has_grouping:
         # GROUP BY would lose the row of a graph without solutions. This column has no value, so ?g keeps its own.
         column = f"( COALESCE( ) AS {column} )"
     rewriter.insert_before(select.columns[0].start_offset, column)

@@ -213,6 +213,8 @@ class _QueryPlanner(GroupPlanner):
     def _plan_select(self, select: tree.Select, columns: Sequence[str], context: Context) -> Fragment:
         if len(set(columns)) < len(columns):
             raise UnsupportedQuery("a repeated column")
+        if select.having and not select.has_grouping:
+            raise UnsupportedQuery("HAVING without GROUP BY or an aggregate; write FILTER instead")
         solutions = self._plan_where(select, context)
         fragment = solutions.fragment
         if select.is_aggregate:
