@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 import pyoxigraph
-from pyoxigraph import Quad, RdfFormat
+from pyoxigraph import Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.outbound.documents import DocumentDownloader, DownloadFailed
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
+from triplewire.broker.wire.encodings import transcode_document
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON, is_plain_json
@@ -28,8 +29,8 @@ def load_document(url: str, limits: LimitsConfig, context_hosts: Iterable[str] =
     downloader = DocumentDownloader(context_hosts, limits)
     try:
         download = downloader.download(url, _ACCEPT_HEADER)
-        format_ = _detect_rdf_format(download.content_type, url)
-        data = downloader.inline_contexts(download.data, format_, url)
+        format_ = rdf_format(download.content_type, url.rpartition(".")[2].partition("?")[0])
+        data = downloader.inline_contexts(transcode_document(download.data, format_), format_, url)
         check_rdf_nesting_depth(data, format_, limits.nesting)
         quads = list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
     except DownloadFailed as error:
@@ -39,14 +40,3 @@ def load_document(url: str, limits: LimitsConfig, context_hosts: Iterable[str] =
     if not quads and is_plain_json(download.data, format_):
         raise RequestError(f"LOAD <{url:.200}> failed: {NO_RDF_IN_JSON}", code="update_failed")
     return quads
-
-
-def _detect_rdf_format(content_type: str | None, url: str) -> RdfFormat:
-    """Return the RDF format that the content type names, or else the format of the URL's file extension."""
-    format_by_extension = RdfFormat.from_extension(url.rpartition(".")[2].partition("?")[0])
-    try:
-        return rdf_format(content_type)
-    except RequestError:
-        if format_by_extension is None:
-            raise
-        return format_by_extension

@@ -14,11 +14,11 @@ from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
 from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
-from triplewire.broker.runtime.text_files import transcode_to_utf8
 from triplewire.broker.sparql.long_texts import join_in_chunks
 
 from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers
+from .encodings import transcode_document
 from .media import bare_media_type, media_type_parameter, rdf_format
 from .parse_errors import describe_parse_error
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
@@ -46,10 +46,12 @@ def extract_rdf_documents(body: bytes, content_type: str | None) -> list[RdfDocu
     """
     if bare_media_type(content_type) != "multipart/form-data":
         return [RdfDocument(body, rdf_format(content_type))]
-    return [
-        RdfDocument(_decode_transfer_encoding(data, headers), rdf_format(headers.get("content-type")))
-        for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary"))
-    ]
+    documents = []
+    for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary")):
+        file_name = media_type_parameter(headers.get("content-disposition"), "filename") or ""
+        format_ = rdf_format(headers.get("content-type"), file_name)
+        documents.append(RdfDocument(_decode_transfer_encoding(data, headers), format_))
+    return documents
 
 
 def _split_multipart(body: bytes, boundary: str | None) -> Iterator[tuple[dict[str, str], bytes]]:
@@ -150,7 +152,7 @@ def parse_quads(document: RdfDocument, base: str, max_depth: int, *, rename_blan
         RequestError: The document is malformed, or nested deeper than `max_depth`.
     """
     try:
-        data = transcode_to_utf8(document.data)
+        data = transcode_document(document.data, document.format)
         check_rdf_nesting_depth(data, document.format, max_depth)
         quads = pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=rename_blank_nodes)
         first_quads = list(islice(quads, 1))

@@ -20,6 +20,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
 from triplewire.broker.errors import BrokerError, QueryTooComplex
 
 from .depth import check_rdf_nesting_depth, parse_untrusted_json
+from .encodings import transcode_document
 from .items import Item, ItemError
 from .media import bare_media_type
 
@@ -130,6 +131,7 @@ def parse_body_quads(
     If the body cannot be parsed, `on_invalid` is called with the reason.
     """
     try:
+        body = transcode_document(body, format_)
         check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)
         parser = pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI)
         if max_chars is None:

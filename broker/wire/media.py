@@ -166,11 +166,11 @@ def media_type_parameter(content_type: str | None, name: str) -> str | None:
     return None
 
 
-def rdf_format(content_type: str | None) -> RdfFormat:
-    """Return the RDF format for parsing a document of the given Content-Type.
+def rdf_format(content_type: str | None, file_name: str = "") -> RdfFormat:
+    """Return the RDF format that a document's Content-Type names, or else the format of its file name's extension.
 
     Raises:
-        UnsupportedMediaType: The media type is not a supported RDF format.
+        UnsupportedMediaType: Neither names a supported RDF format.
     """
     media_type = bare_media_type(content_type)
     # text/plain and application/json do not identify an RDF syntax.
@@ -180,6 +180,8 @@ def rdf_format(content_type: str | None) -> RdfFormat:
         ):
             assert isinstance(format_.oxigraph_format, RdfFormat)
             return format_.oxigraph_format
+    if (format_by_extension := RdfFormat.from_extension(file_name.rpartition(".")[2])) is not None:
+        return format_by_extension
     supported = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     problem = f"{media_type!r} is not supported" if media_type else "the body needs a Content-Type"
     raise UnsupportedMediaType(f"{problem}; supported types are {supported}")

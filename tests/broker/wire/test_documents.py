@@ -11,8 +11,11 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 from support.examples import examples
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, RequestError, UnsupportedMediaType
+from triplewire.broker.update.loading import load_document
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_ntriples
+from triplewire.broker.wire.event_bodies import parse_body_quads
 from triplewire.broker.wire.media import GRAPH_FORMATS
 
 BASE = "http://base/"
@@ -43,10 +46,10 @@ def ntriples(body, content_type):
     return to_ntriples(extract_rdf_documents(body, content_type), BASE, NESTING)
 
 
-def multipart(*parts, boundary="cut"):
+def multipart(*parts, boundary="cut", file_name="f"):
     """Return the body and the Content-Type of a form with the given `(content type, data)` parts."""
     body = b"".join(
-        f'--{boundary}\r\nContent-Disposition: form-data; name="graph"; filename="f"\r\n{kind}\r\n'.encode()
+        f'--{boundary}\r\nContent-Disposition: form-data; name="g"; filename="{file_name}"\r\n{kind}\r\n'.encode()
         + data
         + b"\r\n"
         for kind, data in ((f"Content-Type: {kind}\r\n" if kind else "", data) for kind, data in parts)
@@ -76,6 +79,34 @@ def test_multipart_form_with_parts_in_different_rdf_formats_is_parsed():
         DOCUMENT_BY_MEDIA_TYPE.values()
     )
     assert set(ntriples(body, kind).splitlines(keepends=True)) == {TRIPLE}
+
+
+@pytest.mark.parametrize(
+    ("content_type", "file_name"),
+    [("application/octet-stream", "a;b.TTL"), ("text/plain", "a.nt.ttl"), (None, "a.ttl"), ("text/turtle", "a.rdf")],
+)
+def test_multipart_part_has_the_format_of_its_type_or_else_of_its_file_name(content_type, file_name):
+    turtle = DOCUMENT_BY_MEDIA_TYPE["text/turtle"].encode()
+    assert ntriples(*multipart((content_type, turtle), file_name=file_name)) == TRIPLE
+
+
+def encode_rdf_xml(encoding):
+    return RDF_XML.replace("?>", f' encoding="{encoding}"?>').encode(encoding)
+
+
+@pytest.mark.parametrize("encoding", ["ISO-8859-1", "windows-1252", "UTF-16", "UTF-8"])
+def test_rdf_xml_is_read_in_its_declared_encoding_in_uploads_events_and_load(encoding, stub):
+    data = encode_rdf_xml(encoding)
+    assert ntriples(data, "application/rdf+xml") == TRIPLE
+    stub.answer = (200, "application/rdf+xml", data)
+    for quads in (parse_body_quads(data, RdfFormat.RDF_XML), load_document(stub.url, LimitsConfig())):
+        assert [quad.object for quad in quads] == [Literal("é\n", language="de")]
+
+
+@pytest.mark.parametrize("encoding", [b"Shift_JIS", b"unknown", b"zlib", b"punycode"])
+def test_rdf_xml_that_is_not_in_its_declared_encoding_is_rejected(encoding):
+    with pytest.raises(RequestError):
+        ntriples(encode_rdf_xml("latin1").replace(b"latin1", encoding), "application/rdf+xml")
 
 
 @given(st.binary())
