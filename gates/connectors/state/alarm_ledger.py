@@ -15,11 +15,16 @@ removal. A page is therefore as durable as its alarm, although no write waits fo
 
 The ledger covers the alarms that have ended since its *start time*. That is at first the time of the output's first
 subscription, so neither a new output nor an import pages old alarms. It then follows the end of the latest alarm, so
-the table stays small.
+the subscription stays small.
+
+**A wrong clock pages no alarm again.** If the clock is set back behind the start time, new alarms end among older ones.
+The next subscription therefore begins earlier, and the table keeps some alarms from before the start time to tell the
+two kinds apart. If the table does not reach back far enough, the output records the older alarms without paging them.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -32,6 +37,7 @@ from .paged_alarms import PagedAlarms, group_by_alarm, list_alarms
 
 # Alarms end in the order of their times, unless the clock is set back or another broker becomes the writer.
 _MAX_CLOCK_ERROR_S = 3600
+_MIN_KEPT_ALARMS = 1000
 
 # `held.since` is never read, but `shared_tables.py` needs a column besides the key.
 ALARM_LEDGER_SCHEMA = """
@@ -48,16 +54,20 @@ class AlarmLedger:
     def __init__(self, database: GuardedDatabase, paged_alarms: PagedAlarms) -> None:
         self._database = database
         self._paged_alarms = paged_alarms
+        self._subscription_start_time = math.inf
+        self._is_new = False
 
     def resume(self, last_sequence: int) -> float:
         """Prepare for a subscription, and return the start time. `last_sequence` is the number of the newest event."""
         # Events that were queued without the ledger, as by an earlier version, may have paged any alarm until now.
-        if self._database.execute("SELECT sequence FROM ledger").fetchall() != [(last_sequence,)]:
+        self._is_new = self._database.execute("SELECT sequence FROM ledger").fetchall() != [(last_sequence,)]
+        if self._is_new:
             self._database.execute("DELETE FROM ledger")
             self._database.execute("INSERT INTO ledger VALUES (?, ?)", (time.time(), last_sequence))
             alarms = list_alarms(row for (row,) in self._database.execute("SELECT row FROM answer"))
             self._database.executemany("REPLACE INTO alarms VALUES (?, NULL, 1)", [(alarm,) for alarm in alarms])
-        return self._read_start_time()
+        self._subscription_start_time = self._read_start_time()
+        return self._subscription_start_time
 
     def record_sequence(self, last_sequence: int) -> None:
         """Note that the ledger knows of all events up to `last_sequence`."""
@@ -77,6 +87,12 @@ class AlarmLedger:
                     seen.add(alarm)
                 elif state.cleared_at is not None and state.cleared_at >= start_time and not self._is_seen(alarm):
                     end_times[alarm] = state.cleared_at
+        is_first = self._is_new and any(change.is_initial_results for change in changes)
+        complete_since = math.inf if is_first else self._read_stored_start_time()
+        now = time.time()
+        if any(now < end_time < complete_since for end_time in end_times.values()):
+            # That alarm had ended before the clock was set back, so the table does not reach back to the present.
+            end_times = {alarm: end_time for alarm, end_time in end_times.items() if end_time >= complete_since}
         return sorted(end_times, key=end_times.__getitem__)
 
     def record_states(self, change: QueryResultsChange, states: Mapping[str, AlarmState | None]) -> None:
@@ -101,10 +117,18 @@ class AlarmLedger:
             "UPDATE alarms SET is_seen = 1 WHERE alarm = ? AND NOT is_seen",
             [(alarm,) for alarm in list_alarms(change.added)],
         )
+        if change.is_initial_results:  # only these fill the table, so only these may move the start time back
+            self._database.execute(
+                "UPDATE ledger SET start_time = ?1 WHERE start_time > ?1", (self._subscription_start_time,)
+            )
         if end_times := [state.cleared_at for state in listed.values() if state.cleared_at is not None]:
-            start_time = max(self._read_start_time(), min(max(end_times), now) - _MAX_CLOCK_ERROR_S)
-            self._database.execute("UPDATE ledger SET start_time = ?1 WHERE start_time != ?1", (start_time,))
-            self._database.execute("DELETE FROM alarms WHERE cleared_at < ?", (start_time,))
+            start_time = min(max(end_times), now) - _MAX_CLOCK_ERROR_S
+            self._database.execute("UPDATE ledger SET start_time = ?1 WHERE start_time < ?1", (start_time,))
+            self._database.execute(
+                "DELETE FROM alarms WHERE cleared_at < "
+                "MIN(?, (SELECT cleared_at FROM alarms ORDER BY cleared_at DESC LIMIT 1 OFFSET ?))",
+                (self._read_start_time(), _MIN_KEPT_ALARMS),
+            )
 
     def hold_rows(self, change: QueryResultsChange) -> QueryResultsChange:
         """Return a change without the last rows of open alarms, and with the held rows that it releases."""
@@ -142,10 +166,13 @@ class AlarmLedger:
     def _hold(self, alarms: Iterable[str]) -> None:
         self._database.executemany("INSERT INTO held VALUES (?, ?)", [(alarm, time.time()) for alarm in alarms])
 
+    def _read_stored_start_time(self) -> float:
+        return float(self._database.execute("SELECT start_time FROM ledger").fetchone()[0])
+
     def _read_start_time(self) -> float:
-        (start_time,) = self._database.execute("SELECT start_time FROM ledger").fetchone()
+        start_time = self._read_stored_start_time()
         now = time.time()
-        return float(start_time) if start_time <= now else now - _MAX_CLOCK_ERROR_S  # the clock was set back
+        return start_time if start_time <= now else now - _MAX_CLOCK_ERROR_S  # the clock was set back
 
     def _is_seen(self, alarm: str) -> bool:
         return bool(self._database.execute("SELECT 1 FROM alarms WHERE alarm = ? AND is_seen", (alarm,)).fetchall())

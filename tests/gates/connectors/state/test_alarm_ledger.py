@@ -6,6 +6,7 @@ import json
 import sqlite3
 import time
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 from support.alarms import TW
@@ -13,7 +14,10 @@ from support.waiting import until
 
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.gates.connectors.state import alarm_ledger
 
+HOUR_S = 3600
+DAY_S = 24 * HOUR_S
 QUERY = f"{TW} SELECT * {{ ?sensor tw:openAlarm ?alarm ; <urn:room> ?room }}"
 
 
@@ -23,6 +27,14 @@ class Site:
     def __init__(self, engine, receiver):
         self._engine = engine
         self._receiver = receiver
+        self.clock_offset_s = 0
+
+    @property
+    def received(self):
+        return [request.body.decode() for request in self._receiver.came]
+
+    def read_clock(self):
+        return time.time() + self.clock_offset_s
 
     async def update(self, text):
         await self._engine.scheduler.submit(Update(f"{TW} PREFIX : <urn:> PREFIX a: <urn:triplewire:alarms:r:> {text}"))
@@ -33,7 +45,7 @@ class Site:
         )
 
     async def clear(self, name, age_s=0):
-        now = format_now_literal(time.time_ns() - age_s * 10**9)
+        now = format_now_literal(time.time_ns() + (self.clock_offset_s - age_s) * 10**9)
         await self.update(
             f"DELETE WHERE {{ ?s tw:openAlarm a:{name} }} ; INSERT DATA {{ a:{name} tw:clearedAt {now} }}"
         )
@@ -42,16 +54,25 @@ class Site:
         await self.open(name)
         await self.clear(name, age_s)
 
+    async def page(self, name):
+        """Open and end an alarm, and assert that the receiver gets nothing else meanwhile."""
+        await self.open(name)
+        await self.expect(f"+{name}")
+        await self.clear(name)
+        await self.expect(f"-{name}")
+
     async def expect(self, messages):
         """Assert that the receiver gets these messages next."""
         await until(lambda: len(self._receiver.came) >= len(messages.split()))
-        assert [request.body.decode() for request in self._receiver.came] == messages.split()
+        assert self.received == messages.split()
         self._receiver.came.clear()
 
 
 @pytest.fixture
-def site(engine, receiver):
-    return Site(engine, receiver)
+def site(engine, receiver, monkeypatch):
+    site = Site(engine, receiver)
+    monkeypatch.setattr(alarm_ledger, "time", SimpleNamespace(time=site.read_clock))
+    return site
 
 
 @pytest.fixture
@@ -154,3 +175,67 @@ async def test_alarms_that_an_earlier_version_may_have_paged_are_not_paged_again
     async with output():
         await site.clear("a1")
         await site.expect("-a1")
+
+
+async def page_at(site, offsets_s, sensor):
+    """Page one alarm at each of some settings of the clock."""
+    for number, offset_s in enumerate(offsets_s):
+        site.clock_offset_s = offset_s
+        await site.page(f"{sensor}{number}")
+
+
+@pytest.mark.parametrize(
+    "offsets_s",
+    [
+        pytest.param([-14 * DAY_S, -14 * DAY_S, 0], id="behind the first start"),
+        pytest.param([-5 * DAY_S, -10 * DAY_S, 0], id="behind, at the times of old alarms"),
+        pytest.param([400 * DAY_S, 0, 0], id="ahead"),
+    ],
+)
+async def test_restarts_with_a_wrong_clock_page_each_alarm_once(site, output, offsets_s):
+    site.clock_offset_s = -10 * DAY_S
+    async with output():
+        await page_at(site, [-10 * DAY_S, -5 * DAY_S, 0], "a")
+    for number, offset_s in enumerate(offsets_s):
+        await site.flash(f"b{number}")  # missed before the clock changes
+        site.clock_offset_s = offset_s
+        await site.flash(f"c{number}")  # and after that
+        async with output():
+            await until(lambda: len(site.received) == 4)
+            assert sorted(site.received) == [f"{sign}{sensor}{number}" for sign in "+-" for sensor in "bc"]
+            await site.expect(" ".join(site.received))
+            await site.page(f"d{number}")
+
+
+@pytest.mark.parametrize("kept_count", [0, 1000])
+async def test_clock_that_is_set_back_while_the_output_runs_pages_no_alarm_again(site, output, monkeypatch, kept_count):
+    monkeypatch.setattr(alarm_ledger, "_MIN_KEPT_ALARMS", kept_count)
+    site.clock_offset_s = -10 * DAY_S
+    async with output():
+        await page_at(site, [-10 * DAY_S, -5 * DAY_S, -2 * DAY_S, 0, -5 * DAY_S], "a")
+    async with output():
+        await site.page("b1")
+    await site.flash("c1")
+    site.clock_offset_s = 0
+    async with output():
+        await site.expect("+c1 -c1")
+        await site.page("b2")
+
+
+async def test_new_output_with_a_slow_clock_pages_no_old_alarm(site, output):
+    await site.flash("a1")
+    site.clock_offset_s = -DAY_S
+    for name in ("b1", "b2"):
+        async with output():
+            await site.page(name)
+
+
+async def test_missed_alarm_is_paged_if_it_has_ended_shortly_before_the_latest_one(site, output):
+    site.clock_offset_s = -DAY_S
+    async with output():
+        await page_at(site, [-DAY_S, 0], "a")
+    await site.flash("b1", age_s=HOUR_S // 2)  # by the clock of another writer
+    await site.flash("z1", age_s=2 * HOUR_S)  # as from an import
+    async with output():
+        await site.expect("+b1 -b1")
+        await site.page("c1")
