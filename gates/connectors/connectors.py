@@ -75,7 +75,7 @@ class Connectors:
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
     `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
-    `do_rules_relate` says whether an alarm rule depends on the order of different inputs' readings.
+    `merge` orders the backlogs of the inputs.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class Connectors:
         leader: LeaderConnectors | None = None,
         *,
         supervisor: Supervisor | None = None,
-        do_rules_relate: Callable[[], bool] = lambda: False,
+        merge: BacklogMerge | None = None,
     ) -> None:
         self.configured: Mapping[ConnectorName, OutputConfig | InputConfig] = {}
         self.post_secret_hashes: dict[str, bytes] = {}
@@ -98,7 +98,7 @@ class Connectors:
         self._scheduler = scheduler
         # On Kafka, an input's update is never forwarded, since the next writer runs the inputs itself.
         input_executor = writes if shared_state is None else JournaledKeyExecutor(scheduler)
-        self._merge = BacklogMerge(do_rules_relate)
+        self._merge = merge or BacklogMerge(lambda: False)
         self._factory = ConnectorFactory(config, scheduler, input_executor, self._merge)
         self._open = OpenConnectors(self._factory, self._supervisor)
         self._states = StoredStates(self._config, shared_state)
@@ -110,6 +110,11 @@ class Connectors:
         self._is_settled.set()
         self._orphans: list[OrphanedState] = []
         self._start_errors: dict[ConnectorName, str] = {}
+
+    @property
+    def config(self) -> Config:
+        """The settings in force."""
+        return self._config
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

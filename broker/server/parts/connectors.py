@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from dataclasses import astuple
 from typing import TYPE_CHECKING
 
@@ -15,10 +16,12 @@ from triplewire.broker.replication import forwarded_elements, forwarded_posts
 from triplewire.broker.rights import Scope
 from triplewire.gates.connectors import gate, post_gate
 from triplewire.gates.connectors.connectors import Connectors
+from triplewire.gates.connectors.inputs.backlog_merge import BacklogMerge
 from triplewire.gates.connectors.names import CONNECTORS_URL_PATH, list_configured_connectors
 from triplewire.gates.connectors.transports.loading import check_sink, check_source
 from triplewire.gates.http.router import Router
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
+from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .configured_queries import check_configured_query
 from .part import Part, PartContext, Transition
@@ -70,13 +73,29 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
             shared_state,
             leader,
             supervisor=context.supervisor,
-            do_rules_relate=self._do_rules_relate,
+            merge=BacklogMerge(self._do_rules_relate, self._list_relating_rules, self._read_stop_time_s),
         )
 
     def _do_rules_relate(self) -> bool:
         store = self.context.engine.embedded_store
         rules = None if store is None else store.input_order.rules
         return rules is not None and rules.relates_sensors()
+
+    def _list_relating_rules(self) -> list[str]:
+        """Return the rules with `time` that read several readings, or may do so through a trigger or inference."""
+        from triplewire.broker.automation.alarms.rule import load_alarm_rule
+
+        config = self._connectors.config
+        may_be_indirect = bool(config.triggers) or self.context.engine.require_embedded_store().derivers.reasoner
+        return [
+            name
+            for name, rule in config.alarms.items()
+            if rule.time and (may_be_indirect or not load_alarm_rule(name, config).query.shape.has_one_reading)
+        ]
+
+    def _read_stop_time_s(self) -> float:
+        held_time = self.context.engine.subscriptions.clock_hold.held_time
+        return time.time() if held_time is None else held_time.now_ns / NS_PER_SECOND
 
     @staticmethod
     def check(

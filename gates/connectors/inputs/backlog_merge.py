@@ -2,16 +2,19 @@
 
 A rule that relates the readings of two inputs would compare one input's whole backlog with the other's state from
 before the interruption. So while such a rule is in force, an input applies a message only when no input that is still
-catching up has an older one. Only the readings' own times can tell that, because an MQTT server keeps no time of
-arrival.
+catching up has an older one. Only the readings' own times can tell that (`send_times.py`).
 
 The order is given up where it would cost more than a wrong alarm:
 
-- It ends `connectors.catch_up_s` after the start, or after the input has reconnected.
+- An input stops waiting after `connectors.catch_up_s` without progress in the backlogs of the interruption. A replay of
+  older messages is no such progress, nor is a live message.
+- An input that has caught up waits for at most that time, so that live alarms are not delayed any longer.
 - An input that makes no progress, as when its server is down, is passed over until it does. After a shared outage, it
   first gets time to reconnect.
 - An input waits only until its live messages overflow.
 - An input that has stayed connected does not wait for another's outage, because it is ahead already.
+
+If an input then applies a message that is older than those that have passed it, the input reports that as a loss.
 """
 
 from __future__ import annotations
@@ -21,13 +24,14 @@ import contextlib
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from itertools import takewhile
 
-from triplewire.broker.values.times import MAX_CLOCK_SKEW
 from triplewire.gates.connectors.message import MessageSource
 
 from .delivery import Delivery, DeliveryState
+from .send_times import SendTimes
 
 _MAX_STALL_S = 5.0
 _POLL_INTERVAL_S = 0.05  # a source does not announce that it has caught up
@@ -51,31 +55,51 @@ class _Outage:
 
 
 class BacklogMerge:
-    """The inputs whose readings have times. `is_needed` says whether a rule in force relates several readings."""
+    """The inputs whose readings have times.
 
-    def __init__(self, is_needed: Callable[[], bool]) -> None:
+    `is_needed` says whether a rule in force relates several readings, and `list_rules` names such rules.
+    `read_stop_time_s` returns the time at which the broker had stopped before this start.
+    """
+
+    def __init__(
+        self,
+        is_needed: Callable[[], bool],
+        list_rules: Callable[[], Iterable[str]] = tuple,
+        read_stop_time_s: Callable[[], float] = time.time,
+    ) -> None:
+        self.list_rules = list_rules
+        self.limit_s = 0.0
         self._is_needed = is_needed
+        self._read_stop_time_s = read_stop_time_s
         self._members: set[MergeMember] = set()
-        self._limit_s = 0.0
         self._start_ends_at = 0.0
-        self._ends_at = 0.0
         self._progressed_at = 0.0
         self._has_progressed = asyncio.Event()
 
-    def begin(self, limit_s: float) -> None:
-        """Merge the backlogs of a start, and set for how long inputs may wait then and after an outage."""
-        self._limit_s = limit_s
-        self.resume()
-        self._start_ends_at = self._ends_at
+    @property
+    def is_active(self) -> bool:
+        """Whether the order among the inputs matters at present."""
+        if not self.limit_s or len(self._members) < 2:
+            return False
+        return any(member.is_behind for member in self._members) and self._is_needed()
 
-    def resume(self) -> None:
-        """Merge the backlogs again, because an input has reconnected."""
+    def begin(self, limit_s: float) -> None:
+        """Merge the backlogs of a start, and set for how long inputs wait without progress, also after an outage."""
+        self.limit_s = limit_s
+        self.record_progress()
+        self._start_ends_at = time.monotonic() + limit_s
+
+    def record_progress(self) -> None:
+        """Note that an input that is behind has reconnected, or has come to its next message."""
         self._progressed_at = time.monotonic()
-        self._ends_at = self._progressed_at + self._limit_s
+        self._has_progressed.set()
+        self._has_progressed.clear()
 
     def join(self, source: MessageSource, in_flight: int) -> MergeMember:
         """Add an input."""
-        member = MergeMember(self, source, max_waiting=in_flight // 2)
+        member = MergeMember(self, source, in_flight // 2, SendTimes(self._read_stop_time_s() - _MAX_DETECTION_SKEW_S))
+        if time.monotonic() < self._start_ends_at:
+            member.start_deadline = self._start_ends_at
         self._members.add(member)
         return member
 
@@ -85,13 +109,11 @@ class BacklogMerge:
 
     async def wait_for_turn(self, member: MergeMember, deliveries: Sequence[Delivery]) -> Iterable[Delivery]:
         """Wait until an input may apply its next converted message. Return the deliveries that it may apply by then."""
-        if time.monotonic() >= self._ends_at:
+        if not self.is_active:
             return deliveries
-        member.next_time_s = next((_find_time_s(each) for each in deliveries if _is_pending(each)), -math.inf)
+        member.record_next_message(deliveries)
         if member.is_behind:
-            self._progressed_at = time.monotonic()
-            self._has_progressed.set()
-            self._has_progressed.clear()
+            self.record_progress()
         member.is_waiting = True
         try:
             while member.next_time_s > (limit_s := self._find_limit_s(member)):
@@ -100,12 +122,20 @@ class BacklogMerge:
                         await self._has_progressed.wait()
         finally:
             member.is_waiting = False
-        return deliveries if limit_s == math.inf else _DeliveriesUntil(deliveries, limit_s)
+        if member.is_behind and -math.inf < member.next_time_s < member.backlog_ends_at.timestamp():
+            for each in self._members:
+                each.renew_deadlines(member.next_time_s)
+        due = deliveries if limit_s == math.inf else _DeliveriesUntil(deliveries, limit_s)
+        for other in self._members:
+            is_passed_over = other.next_time_s < limit_s or other.next_time_s == math.inf
+            if is_passed_over and member.find_deadline(other) is not None:
+                other.passed_until_s = max([other.passed_until_s, *map(_get_time_s, due)])
+        return due
 
     def _find_limit_s(self, member: MergeMember) -> float:
         """Return the time up to which a member may apply messages."""
         now = time.monotonic()
-        awaited = [each for each in self._members if each is not member and self._must_await(member, each, now)]
+        awaited = [each for each in self._members if now < (member.find_deadline(each) or -math.inf)]
         if not awaited or member.is_overflowing or not self._is_needed():
             return math.inf
         if now - self._progressed_at > _MAX_STALL_S:
@@ -114,11 +144,6 @@ class BacklogMerge:
                 if not each.is_waiting and not is_reconnecting:
                     each.next_time_s = math.inf
         return min(each.next_time_s for each in awaited)
-
-    def _must_await(self, member: MergeMember, other: MergeMember, now: float) -> bool:
-        if now < self._start_ends_at and not other.source.has_caught_up:
-            return True
-        return now < member.reconnected_at + self._limit_s and other.is_behind and member.shares_outage_with(other)
 
 
 @dataclass(slots=True, eq=False)
@@ -129,14 +154,26 @@ class MergeMember:
         max_waiting: The number of live messages at which the input no longer waits.
         next_time_s: The time of the message that the input applies next. It is infinite if the input is passed over.
         outage: The input's latest outage.
+        start_deadline: The monotonic time until which the input waits for the others' backlogs of the start, or None if
+            a later reload has added the input.
+        outage_deadline: The same for the backlogs of its latest outage.
+        backlog_ends_at: The time at which the input has started or reconnected. Later messages are live.
+        passed_until_s: The time of the newest message that another input has applied without waiting for this one.
+        is_out_of_order: Whether the input has come to an older message than that, since the start or its latest outage.
     """
 
     merge: BacklogMerge
     source: MessageSource
     max_waiting: int
+    send_times: SendTimes
     next_time_s: float = -math.inf
     is_waiting: bool = False
     outage: _Outage | None = None
+    start_deadline: float | None = None
+    outage_deadline: float = -math.inf
+    backlog_ends_at: datetime = field(default_factory=lambda: datetime.now(UTC))
+    passed_until_s: float = -math.inf
+    is_out_of_order: bool = False
 
     @property
     def is_down(self) -> bool:
@@ -156,10 +193,37 @@ class MergeMember:
             return True
         return not self.is_behind and (backlog.has_uncounted_messages or backlog.message_count >= self.max_waiting)
 
-    @property
-    def reconnected_at(self) -> float:
-        """The monotonic time at which the latest outage has ended, or negative infinity."""
-        return -math.inf if self.outage is None or self.outage.ended_at is None else self.outage.ended_at
+    def find_deadline(self, other: MergeMember) -> float | None:
+        """Return the monotonic time until which the input waits for another, or None if it has no reason to wait."""
+        deadlines = []
+        if other.start_deadline is not None and not other.source.has_caught_up:
+            deadlines.append(self.start_deadline or -math.inf)
+        if other.is_behind and self.shares_outage_with(other):
+            deadlines.append(self.outage_deadline)
+        return max(deadlines) if deadlines and other is not self else None
+
+    def record_next_message(self, deliveries: Sequence[Delivery]) -> None:
+        """Find the time of the first pending delivery."""
+        self.send_times.estimate(deliveries)
+        self.next_time_s = next((_get_time_s(each) for each in deliveries if _is_pending(each)), -math.inf)
+        if self.is_behind and -math.inf < self.next_time_s < self.passed_until_s:
+            self.is_out_of_order = True
+
+    def renew_deadlines(self, reached_s: float) -> None:
+        """Renew the deadlines that have not passed, because some input's backlog has come to the time `reached_s`."""
+        if self.is_behind and reached_s >= self.send_times.interrupted_at_s:
+            now = time.monotonic()
+            if self.start_deadline is not None and now < self.start_deadline:
+                self.start_deadline = now + self.merge.limit_s
+            if now < self.outage_deadline:
+                self.outage_deadline = now + self.merge.limit_s
+
+    def describe_disorder(self) -> str:
+        """Return the loss that `is_out_of_order` stands for."""
+        return (
+            "other inputs could not wait for this one's backlog, so these rules may have missed alarms or raised false "
+            f"ones: {', '.join(self.merge.list_rules())}"
+        )
 
     def shares_outage_with(self, other: MergeMember) -> bool:
         """Return whether the latest outages of two inputs began together."""
@@ -173,7 +237,9 @@ class MergeMember:
         if not has_messages and self.source.last_error:
             if not self.is_down:
                 self.outage = _Outage(started_at=time.monotonic())
-                self.next_time_s = -math.inf
+                self.send_times = SendTimes(datetime.now(UTC).timestamp() - _MAX_DETECTION_SKEW_S)
+                self.next_time_s = self.outage_deadline = -math.inf
+                self.is_out_of_order = False
         elif outage is not None and not outage.has_caught_up:
             self._follow_recovery(outage, has_messages=has_messages)
 
@@ -182,7 +248,9 @@ class MergeMember:
         backlog = self.source.backlog
         if outage.ended_at is None:
             outage.ended_at = now
-            self.merge.resume()
+            self.outage_deadline = now + self.merge.limit_s
+            self.backlog_ends_at = datetime.now(UTC)
+            self.merge.record_progress()
         elif backlog.message_count or backlog.has_uncounted_messages:
             outage.seems_empty_since = math.inf
         elif not has_messages or now - outage.seems_empty_since >= _BACKLOG_DETECTION_S:
@@ -207,18 +275,13 @@ class _DeliveriesUntil:
     limit_s: float
 
     def __iter__(self) -> Iterator[Delivery]:
-        return takewhile(lambda each: not _is_pending(each) or _find_time_s(each) <= self.limit_s, self.deliveries)
+        return takewhile(lambda each: not _is_pending(each) or _get_time_s(each) <= self.limit_s, self.deliveries)
 
 
 def _is_pending(delivery: Delivery) -> bool:
     return delivery.state is DeliveryState.PENDING
 
 
-def _find_time_s(delivery: Delivery) -> float:
-    """Return when a message was sent, as far as its readings tell. A message without a plausible time need not wait."""
-    elements = () if delivery.converted is None else delivery.converted.elements
-    newest = max((element.time for element in elements if element.time is not None), default=None)
-    arrival = delivery.message.timestamp or newest
-    if newest is None or arrival is None or newest - arrival > MAX_CLOCK_SKEW:
-        return -math.inf
-    return min(newest, arrival).timestamp()
+def _get_time_s(delivery: Delivery) -> float:
+    assert delivery.sent_at_s is not None
+    return delivery.sent_at_s

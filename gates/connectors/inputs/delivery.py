@@ -31,6 +31,7 @@ class Delivery:
         needs_own_attempt: Whether the update has failed in a series, and is now submitted alone.
         converted_with: The settings that `converted` comes from, or None before conversion.
         converted: The message's elements, unless it could not be split into any.
+        sent_at_s: In a merge of backlogs, when the message was sent. Negative infinity if its readings do not tell.
     """
 
     message: InputMessage
@@ -40,6 +41,7 @@ class Delivery:
     needs_own_attempt: bool = False
     converted_with: InputSettings | None = None
     converted: ConvertedMessage | None = None
+    sent_at_s: float | None = None
 
 
 class DeliveryApplier(Protocol):

@@ -41,7 +41,7 @@ class FutureReadingMonitor:
         else:
             return
         now = time.monotonic()
-        device = self._hide_secrets(_name_device(element, converted.message.topic))[:300]
+        device = self._hide_secrets(name_device(element, converted.message.topic))[:300]
         self._arrivals.append(now)
         others = [item for item in self._arrivals_by_device.items() if item[0] != device]
         self._arrivals_by_device = dict([*others, (device, now)][-_MAX_NAMED_DEVICES:])
@@ -74,7 +74,7 @@ class FutureReadingMonitor:
         return " and ".join(device for device, arrival in self._arrivals_by_device.items() if arrival > oldest)
 
 
-def _name_device(element: Element, topic: str) -> str:
+def name_device(element: Element, topic: str) -> str:
     """Return the sensor of a reading, or else its topic and the values that are more likely IDs than measurements."""
     values = element.values or {}
     if "sensor" in values:

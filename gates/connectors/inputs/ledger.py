@@ -203,6 +203,10 @@ class InputLedger:
 
     # --- messages that never arrived ----------------------------------------------------------------------------
 
+    async def record_loss(self, description: str) -> None:
+        """Log, store and report a loss that is not one of messages."""
+        await self._state_file.call(self._state_file.losses.record, f"inputs.{self._input_name}", description)
+
     def describe_loss(self) -> str:
         """Return the last loss that the source has recorded, while that is a problem, or else an empty string."""
         if not (problem := self._state_file.losses.report.describe_problem()):

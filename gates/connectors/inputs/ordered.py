@@ -61,8 +61,10 @@ class OrderedApplier:
 
     async def apply_next(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
         """Convert the pending deliveries with `settings` if that is still to do, and apply the first few."""
-        if deliveries[0].converted_with is not settings:
-            await self._convert(list(_select_pending(deliveries)), settings)
+        if deliveries[0].converted_with is not settings or deliveries[-1].converted_with is None:
+            await self._convert(
+                [each for each in _select_pending(deliveries) if each.converted_with is not settings], settings
+            )
         due = deliveries if self._wait_for_turn is None else await self._wait_for_turn(deliveries)
         with suppress(SettingsReplaced):
             if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(due)):
@@ -122,8 +124,8 @@ class OrderedApplier:
         self, deliveries: Sequence[Delivery], settings: InputSettings
     ) -> list[Exception | None]:
         """Fill in the deliveries on the state file's thread, and return the error of each, if it has one."""
-        if deliveries[0].converted_with is None:
-            self._assign_keys(deliveries)
+        if new_deliveries := [each for each in deliveries if each.converted_with is None]:
+            self._assign_keys(new_deliveries)
         return [self._assign_updates(delivery, settings) for delivery in deliveries]
 
     def _assign_keys(self, deliveries: Sequence[Delivery]) -> None:

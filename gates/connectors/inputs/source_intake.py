@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Sequence
+from contextlib import suppress
 
 from triplewire.broker.errors import StoreError
 from triplewire.gates.connectors.message import BatchingSource, InputMessage, MessageSource, SourceUnavailable
@@ -17,6 +18,7 @@ from .ledger import InputLedger
 from .settings import SettingsSwitch
 
 _MAX_BATCH_DELAY_S = 0.1
+_MIN_LOOKAHEAD = 128  # messages
 
 
 class SourceIntake:
@@ -33,6 +35,7 @@ class SourceIntake:
         merge_member: MergeMember | None = None,
     ) -> None:
         self._merge_member = merge_member
+        self._has_reported_disorder = False
         self._source = source
         self._batching_source = source if isinstance(source, BatchingSource) else None
         self._applier = applier
@@ -69,7 +72,7 @@ class SourceIntake:
                 self._next_message_waiting_since = None
                 if messages:
                     next_batch_at = time.monotonic() + _MAX_BATCH_DELAY_S
-                    await self._process(messages)
+                    await self._process()
                     await self._let_batch_fill(next_batch_at - time.monotonic())
                 await self._ledger.keep_up_losses()
             except (SourceUnavailable, StoreError) as error:
@@ -98,25 +101,55 @@ class SourceIntake:
         if size > 1 and timeout_s > 0 and self._batching_source is not None:
             await self._batching_source.let_batch_fill(size, timeout_s)
 
-    async def _process(self, messages: Sequence[InputMessage]) -> None:
-        acknowledged_count = 0
+    async def _process(self) -> None:
+        finished: list[InputMessage] = []
+        may_get_more = True
         while self._deliveries:
+            if self._needs_lookahead():
+                may_get_more = await self._look_ahead(waits=may_get_more)
             await self._applier.apply_next(self._deliveries, await self._settings.wait_until_resumed())
-            await self._remove_finished_deliveries()
+            await self._report_disorder()
+            finished += await self._remove_finished_deliveries()
             if self._deliveries and self._source.acknowledges_without_round_trip:
-                finished_count = len(messages) - len(self._deliveries)
-                await self._source.acknowledge(messages[acknowledged_count:finished_count])
-                acknowledged_count = finished_count
+                await self._source.acknowledge(finished)
+                finished = []
         if self._source.backlog.message_count:
-            self._next_message_waiting_since = messages[-1].waiting_since
-        await self._source.acknowledge(messages[acknowledged_count:])
+            self._next_message_waiting_since = finished[-1].waiting_since
+        await self._source.acknowledge(finished)
 
-    async def _remove_finished_deliveries(self) -> None:
-        """Remove the deliveries before the first pending one, and flag a problem if too much was dropped."""
+    def _needs_lookahead(self) -> bool:
+        """Check whether too few messages follow the next one to show a wrong clock. Kafka has its own timestamps."""
+        member = self._merge_member
+        if member is None or not self._source.acknowledges_without_round_trip:
+            return False
+        return len(self._deliveries) < _MIN_LOOKAHEAD and member.is_behind and member.merge.is_active
+
+    async def _look_ahead(self, *, waits: bool) -> bool:
+        """Add further messages to the deliveries, and return whether there were any. They may still be on their way."""
+        count = len(self._deliveries)
+        if waits and self._batching_source is not None:
+            await self._batching_source.let_batch_fill(_MIN_LOOKAHEAD - count, _MAX_BATCH_DELAY_S)
+        with suppress(SourceUnavailable, StoreError):  # the pending deliveries must stay, and `run` reports the error
+            while len(self._deliveries) < _MIN_LOOKAHEAD and self._source.backlog.message_count:
+                self._deliveries.extend(map(Delivery, await self._source.receive()))
+        return len(self._deliveries) > count
+
+    async def _report_disorder(self) -> None:
+        if (member := self._merge_member) is not None:
+            if member.is_out_of_order and not self._has_reported_disorder:
+                with suppress(StoreError):  # the loss is still reported until a restart
+                    await self._ledger.record_loss(member.describe_disorder())
+            self._has_reported_disorder = member.is_out_of_order
+
+    async def _remove_finished_deliveries(self) -> list[InputMessage]:
+        """Remove and return the messages before the first pending one, and flag a problem if too much was dropped."""
+        messages = []
         is_urgent = False
         while self._deliveries and self._deliveries[0].state is not DeliveryState.PENDING:
             delivery = self._deliveries.popleft()
+            messages.append(delivery.message)
             is_refused = delivery.state is DeliveryState.REFUSED
             is_urgent |= self._ledger.record_outcome(delivery.converted, is_refused=is_refused)
         if is_urgent:
             await self._attempts.repeat(self._ledger.mark_urgent)
+        return messages

@@ -27,6 +27,7 @@ from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.gates.connectors.inputs import backlog_merge
 from triplewire.gates.connectors.inputs.delivery import Delivery
 from triplewire.gates.connectors.message import Backlog, InputMessage
+from triplewire.gates.connectors.transports import mqtt
 
 ROOMS = ["a", "b", "c"]
 QUANTITIES = ["open", "heating"]
@@ -206,6 +207,50 @@ async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publish
     async with serve(config, SimpleNamespace(age_s=0)) as broker:
         await until(lambda: read_report(broker)["taken"] == len(readings))
         await assert_pages(pager, readings)
+        assert not any(each["trouble"] for each in read_report(broker)["of"].values())
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
+@pytest.mark.parametrize("group_size", [1, 256])
+async def test_wrong_clocks_do_not_reorder_the_other_devices(publishers, pager, tmp_path, monkeypatch, group_size):
+    monkeypatch.setattr(mqtt, "_MAX_MESSAGES_PER_RECEIVE", group_size)
+    readings = generate_readings(seed=0)
+    with_spares = []
+    for number, reading in enumerate(readings):
+        if number % 20 == 0:
+            errors_s = [("x", 400), ("x", 401), ("y", 60), ("z", -400)]
+            with_spares += [(reading[0] + error_s, room, "heating", False) for room, error_s in errors_s]
+        with_spares.append(reading)
+    config = build_settings(publishers, pager, tmp_path / "data", batch=1)
+    start = datetime.now(UTC) - timedelta(seconds=STOP_S)
+    async with serve(config, SimpleNamespace(age_s=STOP_S)) as broker:
+        await switch_everything_off(broker, publishers, start)
+    await send(publishers, start, with_spares)
+    async with serve(config, SimpleNamespace(age_s=0)) as broker:
+        await until(lambda: read_report(broker)["taken"] == len(with_spares))
+        await assert_pages(pager, readings)
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
+async def test_backlog_that_comes_too_late_is_a_problem_that_names_the_rule(publishers, pager, tmp_path, monkeypatch):
+    monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 0.1)
+    readings = generate_readings(seed=0)
+    config = build_settings(publishers, pager, tmp_path / "data", batch=50)
+    start = datetime.now(UTC) - timedelta(seconds=STOP_S)
+    async with serve(config, SimpleNamespace(age_s=STOP_S)) as broker:
+        await switch_everything_off(broker, publishers, start)
+    await send(publishers, start, readings)
+    publishers[1].cut_input()
+    async with serve(config, SimpleNamespace(age_s=0)) as broker:
+        await until(lambda: read_report(broker)["of"]["open"]["taken"] == sum("open" in each for each in readings))
+        publishers[1].restore_input()
+        await until(lambda: read_report(broker)["taken"] == len(readings))
+        await until(lambda: "both" in read_report(broker)["of"]["heating"]["trouble"])
+        assert not read_report(broker)["of"]["open"]["trouble"]
 
 
 @pytest.mark.slow
@@ -241,7 +286,7 @@ def record_outage(outages, create, **fields):
 
 def deliver(age_s):
     now = datetime.now(UTC)
-    converted = SimpleNamespace(elements=[SimpleNamespace(time=now - timedelta(seconds=age_s))])
+    converted = SimpleNamespace(elements=[SimpleNamespace(time=now - timedelta(seconds=age_s), values={})])
     return Delivery(InputMessage("topic", b"", now), converted=converted)
 
 
@@ -290,6 +335,29 @@ async def test_live_input_waits_for_a_backlog_only_as_long_as_that_helps(pair, c
         monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 3600)
         clock.now += 60
     assert list(await asyncio.wait_for(turn, 30)) == deliveries
+
+
+@pytest.mark.parametrize(
+    ("is_live", "age_s", "keeps_waiting"),
+    [
+        pytest.param(False, 100, True, id="backlog"),
+        pytest.param(False, 86400, False, id="replay of older messages"),
+        pytest.param(True, 100, False, id="live message"),
+    ],
+)
+async def test_merge_continues_while_it_makes_progress_and_reports_if_it_gives_up(
+    pair, clock, is_live, age_s, keeps_waiting
+):
+    waiting, busy = pair
+    waiting.source.has_caught_up = is_live
+    turn = await start_waiting(waiting, [deliver(10)])
+    for step in range(30):
+        clock.now += 4
+        await asyncio.wait_for(busy.wait_for_turn([deliver(age_s - step)]), 30)
+        await asyncio.sleep(0.002)
+    assert (turn.done(), busy.is_out_of_order) == (not keeps_waiting, not keeps_waiting)
+    busy.source.has_caught_up = True
+    await asyncio.wait_for(turn, 30)
 
 
 async def test_reading_from_the_future_does_not_hold_up_its_input(pair):
