@@ -250,14 +250,15 @@ class StoredStates:
         session = self._open_session(place.name)
         with closing(UndeliveredEventQueue(place.path, OutputConfig(), session=session)) as queue:
             stored_columns = set(queue.result_variables)
-            contents = f"{queue.event_count} messages are queued"
-        heirs = []
-        for name in newcomers:
-            if stored_columns and isinstance(config := self._configured[name], OutputConfig):
-                columns = QueryVariables(load_configured_query(str(name), config).sparql).columns
-                if columns <= stored_columns or stored_columns <= columns:
-                    heirs.append(name)
-        return contents, heirs
+            heirs = []
+            for name in newcomers:
+                if stored_columns and isinstance(config := self._configured[name], OutputConfig):
+                    columns = QueryVariables(load_configured_query(str(name), config).sparql).columns
+                    if columns <= stored_columns or stored_columns <= columns:
+                        heirs.append(name)
+            if not heirs:  # the output was removed and not renamed, so it misses no alarm from now on
+                queue.end_ledger()
+            return f"{queue.event_count} messages are queued", heirs
 
 
 def _reads_topic(config: InputConfig, topic: str) -> bool:

@@ -14,8 +14,8 @@ never seen open. It asks for the rows that this alarm would have if it were open
 removal. A page is therefore as durable as its alarm, although no write waits for an output.
 
 The ledger covers the alarms that have ended since its *start time*. That is at first the time of the output's first
-subscription, so neither a new output nor an import pages old alarms. It then follows the end of the latest alarm, so
-the subscription stays small.
+subscription, so neither a new output nor an import pages old alarms. The same holds for an output that was removed from
+the settings, and returns. The start time then follows the end of the latest alarm, so the subscription stays small.
 
 **A wrong clock pages no alarm again.** If the clock is set back behind the start time, new alarms end among older ones.
 The next subscription therefore begins earlier, and the table keeps some alarms from before the start time to tell the
@@ -68,6 +68,10 @@ class AlarmLedger:
             self._database.executemany("REPLACE INTO alarms VALUES (?, NULL, 1)", [(alarm,) for alarm in alarms])
         self._subscription_start_time = self._read_start_time()
         return self._subscription_start_time
+
+    def end(self) -> None:
+        """Let the next subscription begin a new ledger."""
+        self._database.execute("DELETE FROM ledger")
 
     def record_sequence(self, last_sequence: int) -> None:
         """Note that the ledger knows of all events up to `last_sequence`."""

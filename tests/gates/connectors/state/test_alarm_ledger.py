@@ -18,6 +18,7 @@ from triplewire.gates.connectors.state import alarm_ledger
 
 HOUR_S = 3600
 DAY_S = 24 * HOUR_S
+BODIES = {"body": "+${alarm|localname}", "body_removed": "-${alarm|localname}", "content_type": "text/plain"}
 QUERY = f"{TW} SELECT * {{ ?sensor tw:openAlarm ?alarm ; <urn:room> ?room }}"
 
 
@@ -77,8 +78,7 @@ def site(engine, receiver, monkeypatch):
 
 @pytest.fixture
 def output(connector, receiver):
-    bodies = {"body": "+${alarm|localname}", "body_removed": "-${alarm|localname}", "content_type": "text/plain"}
-    return lambda **more: connector("outputs", **{"url": receiver.url, "query": QUERY, **bodies, **more})
+    return lambda **more: connector("outputs", **{"url": receiver.url, "query": QUERY, **BODIES, **more})
 
 
 async def test_alarm_without_a_row_is_reported_and_gets_its_all_clear_when_it_ends(site, output):
@@ -238,4 +238,20 @@ async def test_missed_alarm_is_paged_if_it_has_ended_shortly_before_the_latest_o
     await site.flash("z1", age_s=2 * HOUR_S)  # as from an import
     async with output():
         await site.expect("+b1 -b1")
+        await site.page("c1")
+
+
+@pytest.mark.parametrize(("successor", "expected"), [(None, "-a1"), ("renamed", "-a1 +b1 -b1")])
+async def test_output_that_returns_pages_the_time_between_only_if_it_was_renamed(
+    site, receiver, run_connectors, successor, expected
+):
+    pager = {"url": receiver.url, "query": QUERY, **BODIES}
+    await site.open("a1")
+    async with run_connectors(outputs={"pager": pager}):
+        await site.expect("+a1")
+    async with run_connectors(outputs={successor: pager} if successor else {}):
+        await site.clear("a1")
+        await site.flash("b1")
+    async with run_connectors(outputs={successor or "pager": pager | {"state_name": "pager"}}):
+        await site.expect(expected)
         await site.page("c1")
