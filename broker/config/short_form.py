@@ -82,12 +82,34 @@ def add_input_histories(config: Config) -> Config:
     return replace(config, history=histories)
 
 
+def _list_input_histories(config: Config) -> list[str]:
+    return list(dict.fromkeys(input_.history for input_ in config.inputs.values() if input_.history))
+
+
+def _find_recorded_base(history_name: str, config: Config) -> str | None:
+    """Return the base of which a history records all readings. Return None if it has a query of its own."""
+    query = config.history.get(history_name, HistoryConfig()).query
+    for input_ in config.inputs.values():
+        if input_.history == history_name:
+            base = get_base(input_, config)
+            return base if query in {"", _HISTORY_QUERY.format(base=base)} else None
+    return None
+
+
+def _select_recorded_inputs(history_name: str, config: Config) -> dict[str, InputConfig]:
+    """Return the inputs that name a history, followed by the others whose readings it records too."""
+    base = _find_recorded_base(history_name, config)
+    inputs = config.inputs.items()
+    naming_inputs = {name: each for name, each in inputs if each.history == history_name}
+    return naming_inputs | {
+        name: each for name, each in inputs if each.is_short_form and get_base(each, config) == base
+    }
+
+
 def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[float, float]]:
     """Return the range outside of which no input of a history accepts a number, by the property in N-Triples."""
     bounds: dict[str, list[float]] = {}
-    for input_ in config.inputs.values():
-        if input_.history != history_name:
-            continue
+    for input_ in _select_recorded_inputs(history_name, config).values():
         if not input_.values:  # it accepts any value of any quantity
             return {}
         for name, quantity in input_.values.items():
@@ -99,47 +121,61 @@ def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[floa
 def find_units(history_name: str, config: Config) -> dict[str, str]:
     """Return the unit that the first input of a history gives each quantity, by the IRI of its property."""
     units: dict[str, str] = {}
-    for input_ in config.inputs.values():
-        if input_.history == history_name:
-            for name, quantity in input_.values.items():
-                if quantity.unit:
-                    units.setdefault(get_base(input_, config) + encode_iri_part(name), quantity.unit)
+    for input_ in _select_recorded_inputs(history_name, config).values():
+        for name, quantity in input_.values.items():
+            if quantity.unit:
+                units.setdefault(get_base(input_, config) + encode_iri_part(name), quantity.unit)
     return units
 
 
-def describe_mixed_units(config: Config) -> list[str]:
-    """Return a warning for each input that gives its history a quantity in another unit than an earlier input does."""
-    first_by_quantity: dict[tuple[str, str], tuple[str, str]] = {}
+def describe_equal_histories(config: Config) -> list[str]:
+    """Return a warning for each history that gets the same readings as an earlier one."""
+    first_by_base: dict[str, str] = {}
     warnings = []
-    for input_name, input_ in config.inputs.items():
-        for name, quantity in input_.values.items():
-            if not input_.history or not quantity.unit:
-                continue
-            other_name, unit = first_by_quantity.setdefault((input_.history, name), (input_name, quantity.unit))
-            if unit != quantity.unit:
-                warnings.append(
-                    f"inputs.{input_name}.values.{name} is in {quantity.unit}, but inputs.{other_name} gives the "
-                    f"history {input_.history} that quantity in {unit}, so totals would mix the two; write "
-                    f'unit = "{unit}" with the `factor` and `offset` that convert to it, or rename one quantity'
-                )
+    for name in _list_input_histories(config):
+        base = _find_recorded_base(name, config)
+        if base is not None and (first := first_by_base.setdefault(base, name)) != name:
+            warnings.append(
+                f"the histories {first} and {name} get the same readings, because each records all inputs with the "
+                f"base {base}; name only one of them, or give each a `query` that selects its readings"
+            )
     return warnings
 
 
+def describe_mixed_units(config: Config) -> list[str]:
+    """Return a warning for each input that gives a history a quantity in another unit than an earlier input does."""
+    warnings: dict[tuple[frozenset[str], str], str] = {}  # one for each pair of inputs and quantity
+    for history_name in _list_input_histories(config):
+        first_by_quantity: dict[str, tuple[str, str]] = {}
+        for input_name, input_ in _select_recorded_inputs(history_name, config).items():
+            for name, quantity in input_.values.items():
+                if not quantity.unit:
+                    continue
+                other_name, unit = first_by_quantity.setdefault(name, (input_name, quantity.unit))
+                if unit != quantity.unit:
+                    warnings.setdefault(
+                        (frozenset({input_name, other_name}), name),
+                        f"inputs.{input_name}.values.{name} is in {quantity.unit}, but inputs.{other_name} gives the "
+                        f"history {history_name} that quantity in {unit}, so totals would mix the two; write "
+                        f'unit = "{unit}" with the `factor` and `offset` that convert to it, or rename one quantity',
+                    )
+    return list(warnings.values())
+
+
 def describe_changed_units(in_force: Config, loaded: Config) -> list[str]:
-    """Return a warning for each quantity to which a reload gives another unit than its history's points have."""
+    """Return a warning for each quantity to which a reload gives another unit than a history's points have."""
     warnings = []
-    for name, input_ in loaded.inputs.items():
-        earlier = in_force.inputs.get(name, InputConfig())
-        if not input_.history or input_.history != earlier.history:
-            continue
-        for quantity_name, quantity in input_.values.items():
-            unit = earlier.values.get(quantity_name, quantity).unit
-            if unit and quantity.unit and unit != quantity.unit:
-                warnings.append(
-                    f"inputs.{name}.values.{quantity_name} changes from {unit} to {quantity.unit}, but the history "
-                    f"{input_.history} keeps the earlier points as they are; delete them with `triplewire points "
-                    f"{input_.history} --delete`, or import them again with a `factor`"
-                )
+    for history_name in _list_input_histories(loaded):
+        earlier_inputs = _select_recorded_inputs(history_name, in_force)
+        for name, input_ in _select_recorded_inputs(history_name, loaded).items():
+            for quantity_name, quantity in input_.values.items():
+                unit = earlier_inputs.get(name, input_).values.get(quantity_name, quantity).unit
+                if unit and quantity.unit and unit != quantity.unit:
+                    warnings.append(
+                        f"inputs.{name}.values.{quantity_name} changes from {unit} to {quantity.unit}, but the history "
+                        f"{history_name} keeps the earlier points as they are; delete them with `triplewire points "
+                        f"{history_name} --delete`, or import them again with a `factor`"
+                    )
     return warnings
 
 

@@ -15,7 +15,7 @@ from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.graph_settings import describe_undeclared_prefixes, expand_stream_graphs
 from triplewire.broker.config.inapplicable_settings import describe_ignored_settings
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.config.short_form import describe_mixed_units
+from triplewire.broker.config.short_form import describe_equal_histories, describe_mixed_units
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.server.parts.configured_queries import check_configured_query
 from triplewire.broker.server.parts.part import Part
@@ -81,6 +81,7 @@ def check_settings(config: Config) -> CheckedSettings:
         *problems.warnings,
         *describe_undeclared_prefixes(config),
         *describe_ignored_settings(config),
+        *describe_equal_histories(config),
         *describe_mixed_units(config),
         *describe_unset_store_modes(streams),
     )

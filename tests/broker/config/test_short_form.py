@@ -8,10 +8,11 @@ import pytest
 
 from triplewire.broker.config import Config, load
 from triplewire.broker.config.connectors import QuantityConfig
-from triplewire.broker.config.short_form import get_base
+from triplewire.broker.config.short_form import find_units, find_value_ranges, get_base
 from triplewire.broker.config.toml import as_toml
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.server.backup.settings import BackupSettings
+from triplewire.broker.server.settings.checking import check_settings
 
 INPUT = '[store]\ndata = "data"\n[inputs.a]\nreceive = true\nsensor = "id"\n'
 RECORDED = 'values = ["t"]\nhistory = "h"\n'
@@ -89,3 +90,35 @@ def test_history_follows_the_base_and_keeps_its_own_settings(read, text, base):
 def test_backup_knows_a_history_without_a_section(read, tmp_path):
     config = read(INPUT + RECORDED)
     assert BackupSettings.load(tmp_path / "broker.toml", [], None).config.history == config.history
+
+
+def build_inputs(**settings_by_input):
+    sections = (f'[inputs.{name}]\nreceive = true\nsensor = "id"\n{text}\n' for name, text in settings_by_input.items())
+    return '[store]\ndata = "data"\n' + "".join(sections)
+
+
+def test_history_has_the_units_and_ranges_of_all_inputs_with_its_base(read):
+    text = build_inputs(
+        unnamed='values = {t = {unit = "K", range = [0, 400]}, h = {unit = "%", range = [0, 100]}}',
+        naming='values.t = {unit = "°C", range = [-50, 60]}\nhistory = "h"',
+        elsewhere='values.t = {unit = "°F"}\nbase = "urn:other:"',
+    )
+    config = read(text)
+    assert find_units("h", config) == {"http://example.org/t": "°C", "http://example.org/h": "%"}
+    assert find_value_ranges("h", config) == {"<http://example.org/t>": (-50, 400), "<http://example.org/h>": (0, 100)}
+    own_query = read(f'{text}[history.h]\nquery = "SELECT * {{ ?sensor ?property ?value ; <urn:at> ?time }}"')
+    assert find_value_ranges("h", own_query) == {"<http://example.org/t>": (-50, 60)}
+
+
+@pytest.mark.parametrize(
+    ("more", "warning_count"),
+    [
+        ('history = "other"', 1),
+        ('history = "h"', 0),
+        ('history = "other"\nbase = "urn:other:"', 0),
+        ('history = "other"\n[history.other]\nquery = "SELECT * { ?sensor ?property ?value ; <urn:at> ?time }"', 0),
+    ],
+)
+def test_check_warns_of_two_histories_that_get_the_same_readings(read, more, warning_count):
+    config = read(build_inputs(a=RECORDED, b=f'values = ["t"]\n{more}'))
+    assert len(check_settings(config).warnings) == warning_count

@@ -29,15 +29,21 @@ def build_config(**history_and_unit_by_input):
     return build_section(Config, {"inputs": inputs})
 
 
-def test_only_inputs_of_one_history_must_agree_on_a_unit():
+def test_all_inputs_that_a_history_records_must_agree_on_a_unit():
     config = build_config(a=("h", "kWh"), b=("other", "Wh"), c=("h", ""), d=("h", "Wh"), e=("h", "kWh"), f=("", "J"))
-    assert [warning.split()[0] for warning in describe_mixed_inputs(config)] == ["inputs.d.values.energy"]
+    assert {warning.split()[0] for warning in describe_mixed_inputs(config)} >= {
+        f"inputs.{name}.values.energy" for name in "bdf"
+    }
+    assert len(describe_mixed_inputs(build_config(a=("h", "kWh"), b=("other", "Wh")))) == 1
+    assert not describe_mixed_inputs(build_config(a=("", "kWh"), b=("", "Wh")))
 
 
-def test_reload_warns_of_a_new_unit_only_in_the_same_history():
+def test_reload_warns_of_a_new_unit_in_each_history_that_continues():
     earlier = build_config(a=("h", "Wh"), b=("h", "Wh"), c=("h", ""))
     later = build_config(a=("h", "kWh"), b=("new", "kWh"), c=("h", "kWh"), d=("h", "kWh"))
-    assert [warning.split()[0] for warning in describe_changed_units(earlier, later)] == ["inputs.a.values.energy"]
+    settings = [warning.split()[0] for warning in describe_changed_units(earlier, later)]
+    assert settings == ["inputs.a.values.energy", "inputs.b.values.energy"]
+    assert not describe_changed_units(earlier, build_config(a=("new", "kWh")))
 
 
 @pytest.mark.parametrize(
