@@ -26,6 +26,7 @@ _FieldsByRule: TypeAlias = dict[str, _Fields]
 _REUSE_TO_WORK_RATIO = 100
 _MAX_KEYS_REUSE_S = 300.0
 _MAX_ALARMS_REUSE_S = 10.0
+_MAX_NO_KEYS_REUSE_S = 1.0
 _MAX_WAIT_S = 0.5  # /health must also answer while the store is blocked
 _NO_KEYS_WARNING = "the rule watches nothing; if its data has arrived, check the properties and graphs in `query`"
 
@@ -77,7 +78,7 @@ class AlarmCounts:
 
 def _limit_keys_reuse(fields: _Fields) -> float:
     """Return how long a count of keys may be reused. The warning of no keys must end soon after data has arrived."""
-    return _MAX_ALARMS_REUSE_S if fields.get("watched") == 0 else _MAX_KEYS_REUSE_S
+    return _MAX_NO_KEYS_REUSE_S if fields.get("watched") == 0 else _MAX_KEYS_REUSE_S
 
 
 class PacedCount:
@@ -105,7 +106,8 @@ class PacedCount:
             self._task = asyncio.create_task(self._refresh())
         if self._task is not None:
             await asyncio.wait([self._task], timeout=_MAX_WAIT_S)
-        return self._result if self._clock() < self._due_at + self._limit_reuse(self._result) else {}
+        expires_at = self._due_at + max(self._limit_reuse(self._result), _MAX_ALARMS_REUSE_S)
+        return self._result if self._clock() < expires_at else {}
 
     async def _refresh(self) -> None:
         started_at = self._clock()

@@ -27,6 +27,10 @@ _ARRAY_INDEX_PATTERN = re.compile(r"0|[1-9][0-9]{0,8}")
 _INVALID_DOTTED_PATH_PATTERN = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\\.""")
 
 
+class MissingListError(ValueError):
+    """A message has nothing at the path of the setting `each`."""
+
+
 @dataclass(frozen=True, slots=True)
 class MessagePathContext:
     """A received message and its current JSON element, from which the values of an update's variables are read.
@@ -122,7 +126,8 @@ def compile_json_elements_path(
             return container.items()
         if isinstance(container, list):
             return enumerate(container)
-        raise ValueError(f"the message has no array or object at {path}")
+        error_class = MissingListError if container is None else ValueError
+        raise error_class(f"the message has no array or object at {path}")
 
     return elements
 

@@ -11,7 +11,7 @@ quantity that is called `time` or `value` is one like any other.
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import islice
@@ -82,6 +82,10 @@ class ShortForm:
         self._timeless = TimelessReadings(f"{path}.time", self._time_path.text, "remove `time`")
         self._has_seen_message = False
         self._unseen_names = set(config.values)
+        self._entries_by_name = {
+            name: f"{name} (at {' or '.join(quantity.path)})" if quantity.path else name
+            for name, quantity in config.values.items()
+        }
         paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
         self.needs_parsed_json_body = any(each.needs_parsed_json_body for each in paths)
         self._reads_element_name = any(each.text == "$name" for each in paths)
@@ -92,14 +96,19 @@ class ShortForm:
     def warning(self) -> str:
         """A warning about missing times and zones, misleading IDs, and entries of `values` that no message has had."""
         warnings = [self._timeless.warning, self._timestamp_parser.warning, self._sensor.warning]
-        entries = [
-            f"{name} (at {' or '.join(quantity.path)})" if quantity.path else name
-            for name, quantity in self._config.values.items()
-            if name in self._unseen_names
-        ]
+        entries = [entry for name, entry in self._entries_by_name.items() if name in self._unseen_names]
         if entries and self._has_seen_message:
             warnings.append(f"{self._section}.values: no message so far has had {', '.join(entries)}")
         return "; ".join(filter(None, warnings))
+
+    @property
+    def seen_entries(self) -> set[str]:
+        """The entries of `values` that some message has had, each with its paths."""
+        return {entry for name, entry in self._entries_by_name.items() if name not in self._unseen_names}
+
+    def mark_seen(self, entries: Container[str]) -> None:
+        """Take over the `seen_entries` of an earlier run, or of earlier settings."""
+        self._unseen_names -= {name for name, entry in self._entries_by_name.items() if entry in entries}
 
     def convert(
         self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
@@ -139,10 +148,12 @@ class ShortForm:
         """
         if self._reads_element_name or not (self._has_values(context) or self._has_own_time(context)):
             return False
-        for item in _iter_listed_objects(context.json_document):
-            if self._has_values(MessagePathContext(context.message, context.json_document, item)):
-                return False
-        return True
+        return not self.has_listed_values(context)
+
+    def has_listed_values(self, context: MessagePathContext) -> bool:
+        """Return whether an object in any array of a message has values."""
+        items = _iter_listed_objects(context.json_document)
+        return any(self._has_values(MessagePathContext(context.message, context.json_document, item)) for item in items)
 
     def _has_own_time(self, context: MessagePathContext) -> bool:
         return not self._time_path.text.startswith("$") and self._read_report(context).error is None

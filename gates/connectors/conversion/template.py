@@ -22,7 +22,7 @@ from .documents import check_size, parse_pages
 from .elements import ConvertedMessage, Element
 from .excerpts import build_excerpt
 from .long_form import LongForm
-from .paths import MessagePathContext, compile_json_elements_path
+from .paths import MessagePathContext, MissingListError, compile_json_elements_path
 from .repetition import RepetitionBudget
 from .short_form import ShortForm
 
@@ -68,13 +68,23 @@ class MessageToUpdateConverter:
         """A warning if the messages converted so far suggest that a setting is missing, or else an empty string."""
         return self._form.warning
 
+    @property
+    def seen_entries(self) -> set[str]:
+        """The entries of the setting `values` that some message has had."""
+        return self._form.seen_entries if isinstance(self._form, ShortForm) else set()
+
+    def mark_seen(self, entries: Container[str]) -> None:
+        """Stop warning of the `seen_entries` of an earlier converter."""
+        if isinstance(self._form, ShortForm):
+            self._form.mark_seen(entries)
+
     def convert(self, message: InputMessage, element_ids: Container[str] | None = None) -> ConvertedMessage:
         """Build an update for each element of a message, or leave the element out if a value is missing or invalid.
 
         With `element_ids`, the result has only those elements, each of which can be applied without the others.
 
         Raises:
-            MalformedRequest: If the message has no list of elements.
+            MalformedRequest: If the message has no list of elements, and `filters` does not skip it.
             RequestTooLarge: If the message exceeds `document_bytes`, `elements` or `repeated_bytes`.
         """
         config = self._config
@@ -94,6 +104,9 @@ class MessageToUpdateConverter:
             try:
                 contexts = self._list_elements(message, pages)
             except ValueError as error:
+                is_list_missing = isinstance(error, MissingListError) and len(pages) == 1 and not json_error
+                if is_list_missing and self._may_lack_list(whole):
+                    return _skip_message(message, str(error))
                 raise MalformedRequest(f"{error}{json_error}") from error
             may_skip = True
         # A snapshot would delete the thing whose element it skips.
@@ -128,6 +141,12 @@ class MessageToUpdateConverter:
                 self._find_json_elements(whole.json_document)
                 return False
         return self._form.is_single_report(whole)
+
+    def _may_lack_list(self, whole: MessagePathContext) -> bool:
+        """Return whether `filters` skips a message without its list. Values in another list show a wrong `each`."""
+        if not self._config.filters or self._config.before:
+            return False
+        return not (isinstance(self._form, ShortForm) and self._form.has_listed_values(whole))
 
     def _is_deletion_marker(self, message: InputMessage) -> bool:
         # MQTT deletes a retained message with an empty one. But an empty message can also come from a faulty device, so

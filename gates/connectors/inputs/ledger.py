@@ -5,9 +5,11 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.errors import StoreError
 from triplewire.broker.model import ElementOutcome, UpdateResult
 from triplewire.broker.readings.late_readings import list_late_readings
 from triplewire.gates.connectors.conversion.elements import ConvertedMessage, Element
@@ -79,6 +81,8 @@ class InputLedger:
         self._late_readings = LateReadingMonitor(input_name, self.hide_in_text)
         self._lost_values_warning = ""
         settings.add_listener(lambda _: self._forget_times())
+        settings.add_listener(lambda new: new.converter.mark_seen(state_file.seen_values.entries))
+        settings.current.converter.mark_seen(state_file.seen_values.entries)
         self._refusals = RefusalMonitor(
             input_name, is_persistent=state_file.is_persistent, reports_last_refusal=reports_last_refusal
         )
@@ -116,6 +120,13 @@ class InputLedger:
         converter_warning = self._settings.current.converter.warning
         warnings = converter_warning, self._future_readings.describe_warning(), self._lost_values_warning
         return self.hide_in_text("; ".join(filter(None, warnings)))
+
+    async def store_seen_values(self) -> None:
+        """Store which entries of `values` the messages so far have had. A failure costs only a later warning."""
+        seen_values = self._state_file.seen_values
+        if entries := self._settings.current.converter.seen_entries - seen_values.entries:
+            with suppress(StoreError):
+                await self._state_file.call(seen_values.add, entries)
 
     # --- counting -----------------------------------------------------------------------------------------------
 

@@ -156,6 +156,7 @@ class PostIntake:
         if not is_new:
             return _build_outcome(converted, has_details=False)._replace(replayed=True)
         self._ledger.count_applied(converted)
+        await self._ledger.store_seen_values()
         if self._ledger.record_outcome(converted, is_refused=False) and can_store:
             with suppress(StoreError):  # the update was applied, so the sender must not be told to repeat it
                 await self._ledger.mark_urgent()

@@ -73,6 +73,7 @@ class SourceIntake:
                 if messages:
                     next_batch_at = time.monotonic() + _MAX_BATCH_DELAY_S
                     await self._process()
+                    await self._ledger.store_seen_values()
                     await self._let_batch_fill(next_batch_at - time.monotonic())
                 await self._ledger.keep_up_losses()
             except (SourceUnavailable, StoreError) as error:

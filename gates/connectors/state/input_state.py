@@ -17,6 +17,7 @@ from triplewire.gates.connectors.message import InputMessage
 
 from .losses import LOSS_SCHEMA, InputLosses
 from .positions import POSITION_SCHEMA, StoredPositions
+from .seen_values import SEEN_VALUES_SCHEMA, SeenValues
 from .set_aside import SET_ASIDE_SCHEMA, SetAsideMessages
 from .state_file import ConnectorStateFile
 
@@ -60,7 +61,8 @@ class InputConnectorStateFile(ConnectorStateFile):
             StoreError: If the file cannot be used, or another process has it open.
         """
         self.is_persistent = path is not None or session is not None
-        super().__init__(path, _SQLITE_SCHEMA + SET_ASIDE_SCHEMA + LOSS_SCHEMA + POSITION_SCHEMA, session)
+        schema = _SQLITE_SCHEMA + SET_ASIDE_SCHEMA + LOSS_SCHEMA + POSITION_SCHEMA + SEEN_VALUES_SCHEMA
+        super().__init__(path, schema, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
@@ -72,6 +74,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         self.set_aside = SetAsideMessages(self._database, self._transaction, self._max_retained_idempotency_keys)
         self.losses = InputLosses(self._database, self._transaction)
         self.positions = StoredPositions(self._database, self._transaction)
+        self.seen_values = SeenValues(self._database, self._transaction)
         self._executor = ThreadPoolExecutor(1, "input")
 
     async def call(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:

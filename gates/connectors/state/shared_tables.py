@@ -18,7 +18,7 @@ from typing import Any
 
 from triplewire.broker.model.shared_state import SharedState, StateChanges
 
-_NEWER_ENTRY_PREFIXES = ('["set_aside', '["losses"', '["positions"')
+_NEWER_ENTRY_PREFIXES = ('["set_aside', '["losses"', '["positions"', '["seen_values"')
 
 
 class ConnectorSession:

@@ -338,3 +338,24 @@ def test_value_of_the_whole_message_hides_neither_its_elements_nor_a_wrong_path(
     assert not convert(upload | {"log": []}, each="$.parts[?@.v > 5]", **settings).updates
     with pytest.raises(MalformedRequest, match="logs"):
         convert(upload, each="logs", **settings)
+
+
+@pytest.mark.parametrize(
+    ("content", "filters", "is_skipped"),
+    [
+        ({"t": 1}, True, True),
+        ({"t": 1}, False, False),
+        ({"history": "broken"}, True, False),
+        ({"past": [{"at": "2026-01-01T00:00:00Z", "t": 1}]}, True, False),  # `each` is wrong
+    ],
+)
+def test_filters_skips_a_message_without_its_list(content, filters, is_skipped):
+    converter = create_converter(each="object.history", sensor="$message.id", time="at", values=["t"], filters=filters)
+    message = build_message({"id": "a", "object": content})
+    if is_skipped:
+        converted = converter.convert(message)
+        assert [element.outcome for element in converted.elements] == ["skipped"]
+        assert not converted.dropped
+    else:
+        with pytest.raises(MalformedRequest):
+            converter.convert(message)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 import sqlite3
 from contextlib import closing
@@ -16,6 +17,7 @@ from support.waiting import until
 from triplewire.broker.errors import EngineError, RequestError, StoreError
 from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings
+from triplewire.gates.connectors.post import Post
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
 
@@ -221,3 +223,15 @@ async def test_input_subscribes_to_an_mqtt_server_that_requires_a_client_certifi
     url = f"mqtts://127.0.0.1:{mosquitto.port}/a"
     async with counter(mosquitto, url=url, **{name: str(path) for name, path in settings.items()}):
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
+
+
+async def test_values_that_a_message_has_had_are_not_missed_after_a_restart(run_connectors):
+    async def post_and_read_warning(values, message):
+        async with run_connectors(inputs={"a": {"receive": True, "sensor": "id", "values": values}}) as connectors:
+            await connectors.apply_post(Post("a", json.dumps({"id": "s", **message}).encode()))
+            return connectors.status().report["inputs"]["of"]["a"]["warning"]
+
+    values = {"door": "contact", "level": "percent"}
+    assert "percent" in await post_and_read_warning(values, {"contact": True})
+    assert not await post_and_read_warning(values, {"percent": 1})
+    assert "typo" in await post_and_read_warning(values | {"door": "typo"}, {"percent": 2})
