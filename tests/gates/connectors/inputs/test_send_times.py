@@ -70,3 +70,8 @@ def test_missed_readings_that_follow_the_live_ones_are_no_evidence():
     live = [(device, HOUR_S) for device in "abc"]
     missed = [(device, time_s) for device in "bc" for time_s in (600, 1200)]
     assert list_turns([deliver(*message) for message in live + missed])[:3] == [HOUR_S] * 3
+
+
+def test_message_keeps_its_time_against_a_single_other_device():
+    messages = [("right", 600), ("behind", 10), ("right", 1200), ("behind", 610)]
+    assert list_turns([deliver(*message) for message in messages])[::2] == [600, 1200]
