@@ -32,7 +32,7 @@ test: $(VENV)/dev.ok typing-links  ## the quick tests
 test-middle test-all: WORKERS = 4
 
 test-middle: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs, which are marked `promise`
-	$(PYTEST_FULL) -m "slow and promise"
+	$(PYTEST_FULL) -m "slow and promise and not soak"
 
 test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/10 runs the third of ten parts
 	$(PYTEST_FULL) -m "not interop and not soak" $(if $(PART),--part=$(PART))

@@ -39,7 +39,7 @@ def port():
         yield reservation.getsockname()[1]
 
 
-@pytest.mark.promise_cases(6)
+@pytest.mark.promise_cases(20)
 @pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):

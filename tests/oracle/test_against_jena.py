@@ -36,7 +36,6 @@ def broker():
     assert running.stop() == 0
 
 
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.timeout(3600)
 def test_generated_requests_give_jenas_results(broker, jena):

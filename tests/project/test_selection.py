@@ -20,6 +20,7 @@ import pytest
 @pytest.mark.parametrize("size", [pytest.param(0, marks=pytest.mark.slow), 1, 2, 3])
 def test(size, engine): pass
 """,
+    "test_long.py": f"{SLOW_MODULE}@pytest.mark.promise\n@pytest.mark.soak\ndef test_soak(): pass",
     "test_mixed.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.quick\ndef test_quick(): pass",
     "test_promise.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.promise\ndef test_promise(): pass",
 }

@@ -90,7 +90,7 @@ def check_changing_instances(text, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
+@pytest.mark.promise_cases(11)
 @pytest.mark.parametrize("text", QUERIES)
 def test_instances_that_come_and_go_agree_with_the_store(text):
     for seed in range(examples(80) // 10):

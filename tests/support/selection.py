@@ -11,7 +11,7 @@ import pytest
 
 # As in the Makefile.
 QUICK_EXPRESSION = "not slow and not interop and not soak"
-MIDDLE_EXPRESSION = "slow and promise"
+MIDDLE_EXPRESSION = "slow and promise and not soak"
 MARKS = (
     "promise_cases(count): this many of its `slow` parameter combinations have the mark `promise`",
     "quick: it is not `slow`, although its module is, or although it uses Spark",

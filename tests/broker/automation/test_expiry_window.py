@@ -76,7 +76,7 @@ class HeldScans:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_dataset_and_counts_equal_a_naive_sweep(seed, setup):

@@ -100,7 +100,7 @@ def test_every_update_survives_a_mistake(tmp_path, engine, mistake):
         assert set(dataset.store) == expected
 
 
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(10)))
 def test_random_mistakes_between_updates_snapshots_and_restarts_lose_nothing(tmp_path, seed):
     rng = random.Random(seed)

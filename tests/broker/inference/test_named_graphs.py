@@ -92,7 +92,7 @@ def check_health(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(16)))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")

@@ -41,7 +41,7 @@ def start(directory, engine, rules=("rdfs-plus",)):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, tmp_path):

@@ -45,7 +45,7 @@ def compare_paths(http, headers=None):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize(
     "settings",
     [

@@ -244,7 +244,7 @@ def parse_rows(data):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
+@pytest.mark.promise
 def test_reader_process_sees_the_same_quads_as_the_store_during_hundreds_of_random_writes(make, kind):
     rng = random.Random(7)
     world = make([])

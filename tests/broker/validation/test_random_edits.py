@@ -50,7 +50,7 @@ def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     pytest.fail("the component never had a result")
 
 
-@pytest.mark.promise_cases(4)
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(max(4, examples(300) // 3)))
 def test_reports_need_no_correction_after_recursive_shapes_inference_refusals_and_failed_writes(tmp_path, seed):
     rng = Random(seed)

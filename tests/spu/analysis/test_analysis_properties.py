@@ -457,7 +457,7 @@ def _read_quads(file, graph):
     }
 
 
-@pytest.mark.promise_cases(1)
+@pytest.mark.promise_cases(60)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.needs_data("w3c")
 def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_changes(case):

@@ -212,7 +212,7 @@ def check_parts_add_up(broker, seed):
         assert part == [pytest.approx(sum(hours[start:end]), abs=1e-6)], seed
 
 
-@pytest.mark.promise_cases(4)
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(6, 10))
 @pytest.mark.parametrize("check", [check_true_use, check_parts_add_up])
 def test_seeded_meter(broker, check, seed):

@@ -94,7 +94,7 @@ class Site:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
+@pytest.mark.promise_cases(11)
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))])
 @pytest.mark.parametrize("mishap", ["removed", "misspelled", "misspelled twice", "refused"])
 def test_history_has_every_point_after_a_mishap(tmp_path, seed, mishap):

@@ -54,7 +54,7 @@ def choose_delta(rng, quads, graphs):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
 def test_each_earlier_state_comes_back_and_no_number_is_reused(tmp_path, seed):
     rng = random.Random(seed)

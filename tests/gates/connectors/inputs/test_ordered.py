@@ -103,7 +103,7 @@ def draw_messages(rng):
     ]
 
 
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("filters", [False, True])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 async def test_series_have_the_effect_of_single_updates(run_input, seed, filters):

@@ -69,7 +69,7 @@ def test_small_overlay_is_a_complete_graph(count):
     assert links_of(topology) == {frozenset(pair) for pair in combinations(topology, 2)}
 
 
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(8)
 @pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("degree", [2, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("choice", ["detour", "uniform"])

@@ -50,7 +50,7 @@ def max_unread_bytes(port):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("path", "header"),
     [
