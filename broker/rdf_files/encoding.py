@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import codecs
-import re
 from collections.abc import Iterator
 from itertools import chain
 from typing import Final
 
-from triplewire.broker.runtime.text_files import detect_encoding
+from triplewire.broker.wire.encodings import declare_utf_8, detect_declared_encoding
 
 from .chunks import peek
 from .compression import UnreadableFile
 
 _HEAD_BYTES: Final = 4096
-_XML_ENCODING_DECLARATION: Final = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
 
 
 def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -23,22 +21,14 @@ def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
     The iteration raises `UnreadableFile` at an invalid byte of another encoding. Invalid UTF-8 is left to the parser.
     """
     head, chunks = peek(chunks, _HEAD_BYTES)
-    encoding, bom_length = detect_encoding(head)
+    encoding, bom_length = detect_declared_encoding(head)
+    if encoding is None:
+        return chunks  # The parser will report the unknown encoding.
     chunks = chain([next(chunks)[bom_length:]], chunks)
-    if encoding == "utf-8" and not bom_length and (declared := _XML_ENCODING_DECLARATION.match(head)):
-        try:
-            encoding = codecs.lookup(declared[1].decode()).name
-        except LookupError:
-            return chunks  # The parser will report the unknown encoding.
-        if encoding.startswith(("ascii", "utf-16")):  # the declaration itself was not in UTF-16
-            encoding = "utf-8"
     if encoding != "utf-8":
         chunks = _transcode(chunks, encoding)
-    head, chunks = peek(chunks, _HEAD_BYTES)
-    if declared := _XML_ENCODING_DECLARATION.match(head):
-        next(chunks)
-        return chain([head[: declared.start(1)] + b"UTF-8" + head[declared.end(1) :]], chunks)
-    return chunks
+    _, chunks = peek(chunks, _HEAD_BYTES)
+    return chain([declare_utf_8(next(chunks))], chunks)
 
 
 def _transcode(chunks: Iterator[bytes], encoding: str) -> Iterator[bytes]:
