@@ -16,6 +16,7 @@ class InferenceConfig:
 
     rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
     graphs: tuple[str, ...] = ()
+    hide_derived: bool = False
     max_triples: PositiveInt = 250_000
 
 

@@ -109,12 +109,13 @@ def _check_automation(config: Config) -> None:
         if not (policy.time_property and policy.max_age):
             raise InvalidSetting(path, "set both time_property and max_age")
     select_source_graphs(config)
-    paths = [*alarms, *triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
+    inference_paths = [f"inference.{name}" for name in ("rules", "hide_derived") if getattr(config.inference, name)]
+    paths = [*alarms, *triggers, *policies, *inference_paths]
     paths += ["validation.shapes"] if config.validation.shapes else []
     if paths and config.store.query_endpoint:
         raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")
-    if config.inference.rules and config.sparql.union_default_graph:
-        raise InvalidSetting("inference.rules", "inference keeps graphs apart; turn off sparql.union_default_graph")
+    if inference_paths and config.sparql.union_default_graph:
+        raise InvalidSetting(inference_paths[0], "inference keeps graphs apart; turn off sparql.union_default_graph")
 
 
 def _check_validation(config: Config) -> None:

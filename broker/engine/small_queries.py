@@ -22,8 +22,9 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Bindings, Query, QueryForm
 from triplewire.broker.sparql.budget import SlowQueryCooldowns
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, check_query_limits
+from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_and_constants
+from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS, SparqlTextShape, split_into_shape_and_constants
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.prepared_queries import PreparedQueryCache
 from triplewire.spu.analysis.analysis import QueryAnalyzer
@@ -82,6 +83,8 @@ class SmallQueryEvaluator:
         return self._prepared.try_answer_query(query.sparql, self._store.match_quads)
 
     def _try_rules(self, query: Query) -> Bindings | None:
+        if self._store.hides_derived and len(query.sparql) <= MAX_CACHEABLE_TEXT_CHARS:
+            query = hide_inferred_graphs(query)  # plans are cached by the shape that the analysis sees
         shaped = split_into_shape_and_constants(query.sparql, self._prologue)
         if shaped is None:
             return None

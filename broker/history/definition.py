@@ -13,6 +13,7 @@ from triplewire.broker.config.short_form import find_units, find_value_ranges
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.inferred_graphs import add_graph_filters
 from triplewire.broker.sparql.prologue import format_prefix_declarations, is_valid_prefix_name, select_used_prefixes
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder, analyze_query
@@ -80,9 +81,10 @@ class HistoryDefinition:
         self.restarts = None if settings.restarts == "auto" else settings.restarts
         self.graphs = analysis.list_graphs()
         sparql = config.sparql
+        text = add_graph_filters(settings.query) if config.inference.hide_derived else settings.query
         self.fingerprint = json.dumps(
             [
-                *(settings.query, self.key_variables, self.value_variable, self.time_variable),
+                *(text, self.key_variables, self.value_variable, self.time_variable),
                 # These decide what the query means.
                 *(sparql.base_iri, sorted(sparql.prefixes.items()), sparql.union_default_graph),
                 None if self.graphs is None else sorted(self.graphs),

@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote
 from pyoxigraph import DefaultGraph, NamedNode, Store
 
 from triplewire.broker.errors import Forbidden, InvalidSetting
-from triplewire.broker.rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, Rights
+from triplewire.broker.rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, GraphSet, Rights
 from triplewire.broker.values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
@@ -87,6 +87,17 @@ def refuse_derived_graphs(graphs: Iterable[object]) -> None:
         if (derived := parse_derived_graph(graph)) is not None:
             source = f"the graph {derived.source}" if isinstance(derived.source, NamedNode) else "the default graph"
             raise Forbidden(f"only the broker writes the graph {graph}; write to {source} instead")
+
+
+def select_tagged_graphs(graph: str | None, rights: Rights, *, hides_derived: bool) -> GraphSet:
+    """Return the graphs whose digest is the entity tag of a graph. None stands for all that the client may read."""
+    if graph is None:
+        return rights.readable_graphs
+    if not hides_derived:
+        return frozenset({graph})
+    # Asserting an inferred triple changes the result of a GET, but of the stored graphs only the derived one.
+    source = DefaultGraph() if graph == DEFAULT_GRAPH else NamedNode(graph)
+    return frozenset({graph, DerivedKind.INFERRED.name_graph(source).value})
 
 
 @lru_cache(_MAX_CACHED_NAMES)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyoxigraph import Store
 
-from triplewire.broker.rights import ALL_RIGHTS, GraphSet, Rights
+from triplewire.broker.rights import ALL_RIGHTS, Rights
 
 from .deferrals import Claim, Deferral, Splitting
 from .deltas import ElementOutcome, QuadCounts, QuadDelta
@@ -156,10 +156,6 @@ class GraphPrecondition(NamedTuple):
     def compares_digests(self) -> bool:
         """Whether the condition depends on the content, and not only on whether the graph exists."""
         return any(digest != ANY_DIGEST for digest in chain(self.required_digests or (), self.excluded_digests))
-
-    def select_graphs(self, rights: Rights) -> GraphSet:
-        """Return the graphs whose digest is compared, for a client with these rights."""
-        return rights.readable_graphs if self.graph is None else frozenset({self.graph})
 
 
 @dataclass(frozen=True, slots=True)

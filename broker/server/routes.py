@@ -117,7 +117,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset)
     update_gate = _create_update_gate(broker)
     store = broker.engine.embedded_store
-    digests = None if store is None else DigestReader(store.dataset.graph_digests)
+    digests = None if store is None else DigestReader(store.dataset.graph_digests, hides_derived=store.hides_derived)
     union_default_graph = config.sparql.union_default_graph
     create_graph_gate = partial(
         graph_store.GraphStoreGate,
@@ -126,6 +126,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         query_gate,
         digests=digests,
         has_union_default_graph=union_default_graph,
+        hides_derived=config.inference.hide_derived,
         contexts=UploadContexts(config.sparql.load_hosts),
     )
     graph_store_gate = create_graph_gate(paths.graph_store)
@@ -213,7 +214,9 @@ def _add_explain_routes(broker: Broker, router: Router) -> None:
     config = broker.config
     engine = broker.engine
     analyze_query = choose_query_analyzer(config, engine.store)
-    explainer = QueryExplainer(config, engine.scheduler, analyze_query, engine.subscriptions.find_background_reason)
+    explainer = QueryExplainer(
+        lambda: broker.config, engine.scheduler, analyze_query, engine.subscriptions.find_background_reason
+    )
     router.add_route(explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
     patterns_gate = explain.TextExplanationGate(query.read_query, lambda text: explain_patterns(broker.config, text))
     router.add_route(

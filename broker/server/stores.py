@@ -71,7 +71,15 @@ def open_store_without_derivers(
         # One process is for the core. Background evaluations reserve their own.
         pool = _create_query_process_pool(dataset, 1, scheduler, limits, has_low_priority=False)
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
-    return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
+    return EmbeddedStore(
+        dataset,
+        config.sparql,
+        limits,
+        readers,
+        evaluators,
+        idempotency=config.idempotency,
+        hides_derived=config.inference.hide_derived,
+    )
 
 
 def open_query_process_pool(

@@ -7,6 +7,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import PreconditionFailed
 from triplewire.broker.model import ANY_DIGEST, GraphStoreWrite, QuadDelta, Update
+from triplewire.broker.model.derived_graphs import select_tagged_graphs
 
 NO_STRONG_TAG_REASON = (
     "has no strong ETag, and a weak one (W/) never matches; if a proxy that compresses responses has added the W/, "
@@ -14,7 +15,9 @@ NO_STRONG_TAG_REASON = (
 )
 
 
-def check_precondition(dataset: Dataset, _delta: QuadDelta, write: Update | GraphStoreWrite) -> None:
+def check_precondition(
+    dataset: Dataset, _delta: QuadDelta, write: Update | GraphStoreWrite, *, hides_derived: bool
+) -> None:
     """Raise `PreconditionFailed` if a write has a condition that the dataset does not meet (RFC 9110, 13.2.2).
 
     The caller holds the store's lock.
@@ -25,7 +28,8 @@ def check_precondition(dataset: Dataset, _delta: QuadDelta, write: Update | Grap
     exists = not precondition.graph or dataset.store.contains_named_graph(NamedNode(precondition.graph))
     current = {ANY_DIGEST} if exists else set()
     if exists and precondition.compares_digests:
-        current.add(dataset.graph_digests.read(precondition.select_graphs(write.rights), has_store_lock=True).digest)
+        graphs = select_tagged_graphs(precondition.graph, write.rights, hides_derived=hides_derived)
+        current.add(dataset.graph_digests.read(graphs, has_store_lock=True).digest)
     if precondition.required_digests is not None and current.isdisjoint(precondition.required_digests):
         reason = "does not name the current ETag; read the data again" if exists else "needs a graph that exists"
         if not precondition.required_digests:

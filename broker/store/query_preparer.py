@@ -9,11 +9,13 @@ from functools import lru_cache, partial
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Query, QueryTables, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
+from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
@@ -39,7 +41,10 @@ class _CacheSlot:
 class QueryPreparer:
     """A preparer of queries under one set of settings. Any thread may use it. Its methods raise `RequestError`."""
 
-    def __init__(self, config: SparqlConfig, limits: LimitsConfig, supply: FigureSupply) -> None:
+    def __init__(
+        self, config: SparqlConfig, limits: LimitsConfig, supply: FigureSupply, *, hides_derived: bool = False
+    ) -> None:
+        self._hides_derived = hides_derived
         self._config = config
         self._limits = limits
         self._supply = supply
@@ -128,13 +133,20 @@ class QueryPreparer:
         find_figures = None
         if figure_reader is not None:
             find_figures = partial(figure_reader.read, validated.build_oxigraph_options())
-        translated = translate_query_for_oxigraph(
-            query.sparql,
-            self._default_prologue,
+        translate = partial(
+            translate_query_for_oxigraph,
+            defaults=self._default_prologue,
             merges_graphs=bool(requested[0]) and len(default_graphs or ()) > 1,
             given=given,
             find_figures=find_figures,
         )
+        rewritten = hide_inferred_graphs(query) if self._hides_derived else query
+        try:
+            translated = translate(rewritten.sparql)
+        except SparqlSyntaxError:
+            if rewritten is not query:
+                translate(query.sparql)  # so that the error refers to the client's own text
+            raise
         text = translated.build_text()
         restrict_remote_access(text, config)
         return replace(

@@ -18,6 +18,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Term, Update
+from triplewire.broker.sparql.inferred_graphs import add_graph_filters
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
@@ -83,6 +84,7 @@ class GeneralUpdatePlanner:
         where_evaluator: Evaluates WHERE clauses. Without it they are evaluated on the calling thread, without a time
             limit.
         create_figure_reader: Creates the source of figures for one update. Without it, Oxigraph orders the joins.
+        hides_derived: The setting `inference.hide_derived`. The other planners decline to read a derived graph.
     """
 
     def __init__(
@@ -92,7 +94,10 @@ class GeneralUpdatePlanner:
         load_document: Callable[[str], list[Quad]],
         where_evaluator: WhereClauseEvaluator | None = None,
         create_figure_reader: Callable[[], UpdateFigures] | None = None,
+        *,
+        hides_derived: bool = False,
     ) -> None:
+        self._hides_derived = hides_derived
         self._create_figure_reader = create_figure_reader
         self._load_document = load_document
         self._where_evaluator = where_evaluator
@@ -131,6 +136,8 @@ class GeneralUpdatePlanner:
                 for graph in find_unreadable_delete_targets(operation, update.rights):
                     self._warn_once(update.sender_client_id or update.author, graph)
         resolved = [self._convert_load_to_insert_data(operation) for operation in authorized]
+        if self._hides_derived:
+            resolved = list(map(_hide_inferred_graphs, resolved))
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
         solvers = None
         if evaluator is not None:
@@ -198,3 +205,9 @@ def _warn_of_unreadable_target(client: str, graph: str) -> None:
         f"the client {client!r}" if client else "a client",
         f"the graph <{graph}>" if graph else "the default graph",
     )
+
+
+def _hide_inferred_graphs(operation: Operation) -> Operation:
+    if isinstance(operation, ModifyOperation) and not operation.using_named_graphs:
+        return replace(operation, where_text=add_graph_filters(operation.where_text))
+    return operation

@@ -17,7 +17,8 @@ from typing import Protocol
 
 from triplewire.broker.errors import MalformedRequest, PreconditionFailed
 from triplewire.broker.model import ANY_DIGEST, GraphPrecondition, GraphStoreWrite
-from triplewire.broker.rights import GraphSet
+from triplewire.broker.model.derived_graphs import select_tagged_graphs
+from triplewire.broker.rights import GraphSet, Rights
 from triplewire.broker.wire.media import ResponseFormat
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import accepts_gzip
@@ -50,12 +51,14 @@ class DigestSource(Protocol):
 class DigestReader:
     """The event loop's access to the digests of graphs, which leaves any scan to a thread."""
 
-    def __init__(self, source: DigestSource) -> None:
+    def __init__(self, source: DigestSource, *, hides_derived: bool = False) -> None:
+        self._hides_derived = hides_derived
         self._source = source
         self._scan_slots = asyncio.Semaphore(_MAX_CONCURRENT_SCANS)
 
-    async def read(self, graphs: GraphSet) -> DigestReading:
-        """Return the digest of the quads in `graphs`."""
+    async def read(self, graph: str | None, rights: Rights) -> DigestReading:
+        """Return the digest for the entity tag of a graph. None stands for all graphs that `rights` allow reading."""
+        graphs = select_tagged_graphs(graph, rights, hides_derived=self._hides_derived)
         reading = self._source.read_if_known(graphs)
         if reading is not None:
             return reading
@@ -66,7 +69,7 @@ class DigestReader:
         """Scan the graphs on which a write depends, if necessary, so that the core does not have to."""
         precondition = write.precondition
         if precondition is not None and precondition.compares_digests:
-            await self.read(precondition.select_graphs(write.rights))
+            await self.read(precondition.graph, write.rights)
 
 
 class ConditionalRead:

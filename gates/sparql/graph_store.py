@@ -5,6 +5,9 @@ stands for the whole dataset, as in Apache Jena. Of a dump with inferred triples
 
 `triplewire export` adds `?export`, or `?export=IRI` or `?export=default` for one graph with its graph of inferred
 triples. Such a dump has the default graph as it is stored, and no entity tag, which would take another scan.
+
+A GET of one graph has its inferred triples too, unless `inference.hide_derived` is set. A PUT of that document would
+assert them, so its response has a warning.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from urllib.parse import urljoin
 from uuid import uuid4
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
@@ -33,14 +36,15 @@ from triplewire.broker.errors import (
     RequestTooLarge,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDump, Query
-from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph
-from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDelta, QuadDump, Query
+from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph
+from triplewire.broker.model.quad_sets import list_graphs
+from triplewire.broker.rights import DEFAULT_GRAPH, Rights, Scope, graph_name_for_rights, unite_names
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.http.response import HttpResponse, build_warning_headers
 
 from .authors import attach_author
 from .conditional import ConditionalRead, DigestReader, read_write_precondition
@@ -61,6 +65,10 @@ _IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _ALL_QUADS_QUERY = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
 _NOT_IN_NAMED_GRAPH_FILTER = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
 _TSV_QUAD_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
+_ASSERTION_WARNING = (
+    "this PUT has asserted triples that were only inferred, so they now stay when their reasons are gone; "
+    "set inference.hide_derived = true, so that a GET of a graph returns only its asserted triples"
+)
 
 
 class _Upload(NamedTuple):
@@ -89,6 +97,7 @@ class GraphStoreGate:
         *,
         digests: DigestReader | None = None,
         has_union_default_graph: bool = False,
+        hides_derived: bool = False,
         contexts: UploadContexts | None = None,
     ) -> None:
         """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs.
@@ -99,6 +108,7 @@ class GraphStoreGate:
         self._contexts = contexts or UploadContexts()
         self._digests = digests
         self._has_union_default_graph = has_union_default_graph
+        self._hides_derived = hides_derived
         self._scheduler = scheduler
         self._write_executor = write_executor
         self._query_gate = query_gate
@@ -157,6 +167,7 @@ class GraphStoreGate:
         query = Query(
             build_all_quads_query(union_default_graph=self._has_union_default_graph),
             readable_graphs=request.client_access.rights.readable_graphs,
+            sees_inferred_graphs=True,
             dump=QuadDump() if format_ is N_QUADS and not self._has_union_default_graph else None,
         )
         convert = partial(DatasetDumpResponseBody, response_format=format_)
@@ -182,6 +193,7 @@ class GraphStoreGate:
             sparql,
             readable_graphs=access.rights.readable_graphs,
             ignores_union=True,
+            sees_inferred_graphs=True,
             is_unlimited=is_unlimited,
             dump=dump if format_ is N_QUADS else None,
         )
@@ -190,11 +202,13 @@ class GraphStoreGate:
 
     async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         await self._check_graph_is_readable(request, graph)
-        if graph is None:
-            sparql = "CONSTRUCT { ?s ?p ?o } WHERE { ?s ?p ?o }"
-        else:
-            sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        query = Query(sparql, readable_graphs=request.client_access.rights.readable_graphs)
+        pattern = "?s ?p ?o" if graph is None else f"GRAPH <{graph}> {{ ?s ?p ?o }}"
+        readable_graphs = request.client_access.rights.readable_graphs
+        if self._hides_derived:
+            _, markers = _list_exported_graphs(graph)
+            pattern += f" FILTER NOT EXISTS {{ GRAPH {markers} {{ ?s ?p ?o }} }}"
+            readable_graphs = unite_names(readable_graphs, frozenset({markers.value}))
+        query = Query(f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ {pattern} }}", readable_graphs=readable_graphs)
         format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
         await self._send_if_modified(request, response, query, format_, graph=self._choose_tagged_graph(graph))
 
@@ -216,7 +230,7 @@ class GraphStoreGate:
         reading = None
         if self._digests is not None:
             with request.reserve_client_quota("queries"):
-                reading = await self._digests.read(query.readable_graphs if graph is None else frozenset({graph}))
+                reading = await self._digests.read(graph, request.client_access.rights)
         read = ConditionalRead(request, response_format, reading)
         if (headers := read.find_not_modified_headers()) is not None:
             await response.send(304, None, b"", headers)
@@ -363,6 +377,9 @@ class GraphStoreGate:
             location = updated.created_graph_iri  # the name that the first request generated
         headers = build_write_response_headers(updated) + ([("Location", location)] if location else [])
         rights = request.client_access.rights
+        is_put = write.operation is GraphStoreOperation.REPLACE
+        if is_put and not self._hides_derived and await _has_asserted_inferred_triples(updated.delta, rights):
+            headers += build_warning_headers(_ASSERTION_WARNING)
         created = updated.was_graph_created and rights.may_read(write.graph or DEFAULT_GRAPH)
         await response.send(
             201 if created else 204,
@@ -371,6 +388,27 @@ class GraphStoreGate:
             headers,
             get_journal_sequence_if_permitted(updated, rights.readable_graphs),
         )
+
+
+async def _has_asserted_inferred_triples(delta: QuadDelta | None, rights: Rights) -> bool:
+    """Return whether a write has deleted a triple's marker but not the triple, as far as the client may know that."""
+    if delta is None:
+        return False
+    source_by_marker_graph: dict[object, SourceGraph] = {}
+    for graph in list_graphs(delta.deleted):
+        derived = parse_derived_graph(graph)
+        is_readable = rights.may_read(graph_name_for_rights(graph))
+        if derived is not None and derived.kind is DerivedKind.INFERRED and is_readable:
+            source_by_marker_graph[graph] = derived.source
+
+    def has_kept_triple() -> bool:
+        for quad in delta.deleted:
+            source = source_by_marker_graph.get(quad.graph_name)
+            if source is not None and Quad(quad.subject, quad.predicate, quad.object, source) not in delta.deleted:
+                return True
+        return False
+
+    return bool(source_by_marker_graph) and await asyncio.to_thread(has_kept_triple)
 
 
 def _format_graph_for_error(graph: str | None) -> str:

@@ -21,6 +21,7 @@ from pyoxigraph import Variable
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
+from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
@@ -201,6 +202,7 @@ def analyze_query(
     prefixes: Mapping[str, str] | None = None,
     *,
     union_default_graph: bool = False,
+    hides_derived: bool = False,
 ) -> QueryAnalysis:
     """Find out which writes can affect a query's results.
 
@@ -211,19 +213,21 @@ def analyze_query(
         base_iri: The default base IRI.
         prefixes: The prefixes that queries may use without declaring them.
         union_default_graph: Whether the default graph is the union of all graphs.
+        hides_derived: The setting `inference.hide_derived`. With it, the result's `query` can have further filters.
     """
     defaults = Prologue.get_cached(base_iri, prefixes)
     try:
         if len(query.sparql) > _MAX_ANALYZED_QUERY_CHARS:
             shape_or_error: QueryShapeAnalysis | str = f"more than {_MAX_ANALYZED_QUERY_CHARS} characters"
         else:
-            query_shape, constants = split_into_shape_and_constants(query.sparql, defaults) or (
-                SparqlTextShape.from_fixed_text(query.sparql),
+            rewritten = hide_inferred_graphs(query) if hides_derived else query
+            query_shape, constants = split_into_shape_and_constants(rewritten.sparql, defaults) or (
+                SparqlTextShape.from_fixed_text(rewritten.sparql),
                 (),
             )
             shape_or_error = analyze_query_shape(query_shape, defaults)
         if isinstance(shape_or_error, QueryShapeAnalysis):
-            resolver = ConstantResolver(shape_or_error, constants, query, union_default_graph)
+            resolver = ConstantResolver(shape_or_error, constants, rewritten, union_default_graph)
             return _build_analysis(query_shape, resolver, defaults)
     except (UnsupportedQuery, ValueError) as reason:
         shape_or_error = str(reason)

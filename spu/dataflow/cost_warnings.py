@@ -77,6 +77,7 @@ class WarningKind(StrEnum):
     GROUP_COMPARISON = auto()
     OPEN_PATH = auto()
     LANGUAGE_CASE = auto()  # not a cost, but a comparison that cannot match
+    INFERRED_GRAPHS = auto()  # not a cost, but a pattern that matches inferred triples twice
     BACKGROUND = auto()  # not from the plan, but from a running subscription
 
 

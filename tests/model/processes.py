@@ -79,9 +79,9 @@ class BrokerProcess:
         self.port = self._http = self._subscriber = None
         self._subscriptions = {}
 
-    def send(self, client, request, key=None):
+    def send(self, client, request, key=None, **headers):
         """Send a request, and return the response with its `text`."""
-        headers = {"Authorization": f"Bearer {client.name}", "Content-Type": request.content_type}
+        headers |= {"Authorization": f"Bearer {client.name}", "Content-Type": request.content_type}
         if key is not None:
             headers["Idempotency-Key"] = key
         self._http.request(request.method, request.path, request.body.encode(), headers)
@@ -94,6 +94,13 @@ class BrokerProcess:
         response = self.send(OPERATOR, HttpWrite("GET", GRAPH_STORE, "text/plain", ""))
         assert response.status == 200, response.text
         return response.text
+
+    def query(self, text):
+        """Return the rows of a SELECT that binds all its columns."""
+        request = HttpWrite("POST", "/query", "application/sparql-query", text)
+        results = json.loads(self.send(OPERATOR, request, Accept="application/sparql-results+json").text)
+        names = results["head"]["vars"]
+        return [tuple(parse_json_term(row[name]) for name in names) for row in results["results"]["bindings"]]
 
     def subscribe(self, client, query):
         if self._subscriber is None:

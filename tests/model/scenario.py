@@ -15,7 +15,7 @@ from .histories import Histories
 from .inference import GRAPH_LISTS, Inference
 from .inputs import MeterInput
 from .mistakes import MISTAKES
-from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
+from .naive import CLIENTS, EDITOR, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
 from .rdf import (
     DEFAULT,
@@ -24,6 +24,7 @@ from .rdf import (
     describe_blank_nodes,
     expand,
     format_quads,
+    is_blank,
     is_ground,
     parse_nquads,
     rename_blank_nodes,
@@ -31,7 +32,15 @@ from .rdf import (
 from .retention import MAX_AGE_S, PAUSE_AFTER_LOAD_S, Retention
 from .triggers import ALARM_IN, Triggers
 from .validation import Validation, is_header_of_named_report
-from .writes import build_count_write, build_dataset_write, draw_insertion, draw_quads, draw_write
+from .writes import (
+    GRAPH_STORE,
+    HttpWrite,
+    build_count_write,
+    build_dataset_write,
+    draw_insertion,
+    draw_quads,
+    draw_write,
+)
 
 STEP_WEIGHTS = {}
 
@@ -60,14 +69,14 @@ class Scenario:
     The leader always listens on `port`, so that the follower finds it after a restart.
     """
 
-    def __init__(self, rng, directory, leader, follower, port):
+    def __init__(self, rng, directory, leader, follower, port, *, hides_derived):
         self._rng = rng
         self._directory = directory
         self._leader = leader
         self._follower = follower
         self._port = port
         self._numbers = count(1)
-        self._inference = Inference()
+        self._inference = Inference(hides_derived=hides_derived)
         self._validation = Validation(rng)
         self._triggers = Triggers(rng)
         self._retention = Retention()
@@ -87,6 +96,7 @@ class Scenario:
         if self._rng.random() < 0.25:
             print("start a follower")
             settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
+            settings["inference"] = {"hide_derived": self._inference.hides_derived}
             settings["store"] = {"history_directory": str(self._name_path("histories"))}
             self._follower_settings = settings
             self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
@@ -113,16 +123,41 @@ class Scenario:
             quads = parse_nquads(broker.download())
             _assert_same(list(filterfalse(is_header_of_named_report, quads)), model.view.quads, self._name(broker))
             for subscription in broker.update_subscriptions():
-                expected = QUERIES[subscription.query](model.view_as(subscription.client), model.now_s)
+                view = self._inference.restrict_view(model.view_as(subscription.client))
+                expected = QUERIES[subscription.query](view, model.now_s)
                 _assert_same(subscription.rows, expected, f"{subscription.query} at {self._name(broker)}")
         self._histories.check_leader(self._leader, self._data)
         if self._follower.port:
             self._histories.check_follower(self._follower, snapshot_count)
-        expected_problems = {"deletions": model.clock_error_s > 3 * 86_400, "settings": self._was_reload_refused}
+        has_max_age = self._retention.is_enabled or (self._histories.is_enabled and self._histories.max_age)
+        holds_deletions = has_max_age and model.clock_error_s > 3 * 86_400
+        expected_problems = {"deletions": holds_deletions, "settings": self._was_reload_refused}
         assert set(health["problems"]) == {name for name, is_expected in expected_problems.items() if is_expected}
         assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
             feature.check_health(model, health)
+        if self._inference.hides_derived:
+            self._check_hidden_inference(sequence)
+
+    def _check_hidden_inference(self, sequence):
+        """Check that `GRAPH ?g` gives each triple once, and that a GET and an unchanged PUT change nothing."""
+        model, broker = self._model, self._running_brokers[-1]
+        visible_quads = self._inference.restrict_view(model.view).quads
+        quads = broker.query("SELECT ?s ?p ?o ?g { GRAPH ?g { ?s ?p ?o } }")
+        named_quads = [quad for quad in visible_quads if quad[3] != DEFAULT]
+        _assert_same(list(filterfalse(is_header_of_named_report, quads)), named_quads, "GRAPH ?g")
+        for graph in {DEFAULT, ":m"}.intersection(quad[3] for quad in model.asserted):
+            path = f"{GRAPH_STORE}?graph={expand(graph)}" if graph else f"{GRAPH_STORE}?default"
+            response = broker.send(EDITOR, HttpWrite("GET", path, "text/plain", ""), Accept="application/n-triples")
+            triples = [(*quad[:3], DEFAULT) for quad in model.asserted if quad[3] == graph]
+            _assert_same(parse_nquads(response.text), triples, f"GET {path}")
+            other_terms = {term for quad in model.asserted if quad[3] != graph for term in quad}
+            if any(is_blank(term) and term in other_terms for triple in triples for term in triple):
+                continue  # a document cannot refer to a blank node of another graph
+            put = HttpWrite("PUT", path, "application/n-triples", response.text)
+            response = broker.send(OPERATOR, put, **{"If-Match": response.getheader("ETag")})
+            assert response.status == 204, response.text
+        assert self._leader.call("settle", model.now_s, model.clock_error_s)["journal"]["last_sequence"] == sequence
 
     # --- clients ----------------------------------------------------------------------------------------------------
 

@@ -45,7 +45,8 @@ def port():
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
     leader, follower = brokers
     try:
-        Scenario(Random(seed), tmp_path, leader, follower, port).run(STEP_COUNTS[seed % len(STEP_COUNTS)])
+        scenario = Scenario(Random(seed), tmp_path, leader, follower, port, hides_derived=seed % 3 == 1)
+        scenario.run(STEP_COUNTS[seed % len(STEP_COUNTS)])
         follower.stop()
         leader.stop()
     except BaseException:

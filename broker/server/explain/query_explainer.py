@@ -33,7 +33,7 @@ class QueryExplainer:
 
     def __init__(
         self,
-        config: Config,
+        get_config: Callable[[], Config],
         scheduler: Scheduler,
         analyze_query: Callable[[Query], QueryAnalysis] | None,
         find_background_reason: Callable[[Query], str | None],
@@ -43,7 +43,7 @@ class QueryExplainer:
         If it is None, every query is explained as fully evaluated after each update. `find_background_reason` says
         why the subscriptions to a query are in the background, if they are.
         """
-        self._config = config
+        self._get_config = get_config
         self._scheduler = scheduler
         self._analyze_query = analyze_query
         self._find_background_reason = find_background_reason
@@ -56,15 +56,17 @@ class QueryExplainer:
         Raises:
             BrokerError: The query is too long or too complex, or reads a history.
         """
-        check_query_limits(query.sparql, self._config.limits)
+        config = self._get_config()
+        check_query_limits(query.sparql, config.limits)
         await asyncio.to_thread(refuse_history_clauses, query.sparql, self._scheduler.sparql_config)
-        reevaluation_interval_s = self._config.scheduler.reevaluation_interval_s
+        reevaluation_interval_s = config.scheduler.reevaluation_interval_s
         explanation = await asyncio.to_thread(
             explain_query,
             query,
             self._analyze_query,
             reevaluation_interval_s,
-            has_exact_deltas=not self._config.store.query_endpoint,
+            has_exact_deltas=not config.store.query_endpoint,
+            has_inference=bool(config.inference.rules or config.inference.graphs),  # a follower needs no rules
         )
         description = asdict(explanation.add_background_reason(self._find_background_reason(query)))
         next_change = (
@@ -85,7 +87,11 @@ class QueryExplainer:
             return None
         now = time.time_ns()
         clock_dependence = QueryClock(
-            timing, analyze, self._config.scheduler.reevaluation_interval_s, lambda _: None, TimestampChangeCache()
+            timing,
+            analyze,
+            self._get_config().scheduler.reevaluation_interval_s,
+            lambda _: None,
+            TimestampChangeCache(),
         )
         clock_dependence.set_time(now)
         candidates = [] if clock_dependence.next_deadline_ns is None else [clock_dependence.next_deadline_ns]

@@ -64,7 +64,8 @@ class SourceQuery:
     def build(self, modifiers: str = "") -> Query:
         """Return the query, followed by further solution modifiers."""
         text = f"{self.base_declaration} SELECT {self.projection} {self.dataset_clauses} {self.body} {modifiers}"
-        return replace(self.original, sparql=text)
+        # The results must equal the rows of a rule or a table, to which an outer filter on the graph does not apply.
+        return replace(self.original, sparql=text, sees_inferred_graphs=True)
 
     def make_distinct(self) -> SourceQuery:
         """Return the query with DISTINCT."""
