@@ -67,6 +67,7 @@ class ConvertedMessage:
         is_snapshot_changed: Whether the update with `before` has changed the dataset, which it can without any element.
         result: The result of the update, once it is applied. Of the messages of a batch, only the first has it.
         contexts: All that `each` has selected, including what has given no element.
+        gap_count: The number of markers such as `n/a`, which give no element but count as skipped.
     """
 
     message: InputMessage
@@ -77,6 +78,7 @@ class ConvertedMessage:
     is_snapshot_changed: bool = False
     result: UpdateResult | None = None
     contexts: Sequence[MessagePathContext] = ()
+    gap_count: int = 0
 
     @property
     def pending(self) -> list[Element]:

@@ -72,8 +72,8 @@ class LongForm:
 
     def convert(
         self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
-    ) -> list[Element]:
-        """Return an element for each context. Raise `RequestTooLarge` if their values exceed the `budget`."""
+    ) -> tuple[list[Element], int]:
+        """Return an element for each context, and no gaps. Raise `RequestTooLarge` if values exceed the `budget`."""
         elements = list(map(Element, contexts))
         for element in elements:
             try:
@@ -97,7 +97,7 @@ class LongForm:
                     element.time = self._parse_time(values[self._time_name])
             except ValueError as error:
                 element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")
-        return elements
+        return elements, 0
 
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""

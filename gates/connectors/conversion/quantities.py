@@ -15,12 +15,16 @@ _ANY_VALUE = ValueRule()
 
 
 class Finding(NamedTuple):
-    """The result of looking for a quantity: its `value`, an `error`, or neither if the message lacks the quantity."""
+    """The result of looking for a quantity: its `value`, an `error`, or neither if the message lacks the quantity.
+
+    A *gap* is a marker such as `n/a` in place of the value.
+    """
 
     name: str
     unit: str = ""
     value: ReadingValue | None = None
     error: ValueError | None = None
+    is_gap: bool = False
 
     @property
     def is_present(self) -> bool:
@@ -75,10 +79,13 @@ class NamedQuantities:
 
 
 def _find_value(name: str, rule: ValueRule, paths: Sequence[SettingPath], context: MessagePathContext) -> Finding:
+    is_gap = False
     for path in paths:
         try:
-            if (value := rule.read(path.extract_value(context))) is not None:
+            raw_value = path.extract_value(context)
+            if (value := rule.read(raw_value)) is not None:
                 return Finding(name, rule.unit, value)
+            is_gap |= raw_value is not None
         except ValueError as error:
             return Finding(name, error=ValueError(f"{path.text}: {error}"))
-    return Finding(name)
+    return Finding(name, is_gap=is_gap)

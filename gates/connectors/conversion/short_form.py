@@ -54,6 +54,7 @@ class _Report(Report):
 
     context: MessagePathContext
     findings: list[Finding]
+    gap_count: int
     error: ValueError | None = None
 
 
@@ -112,8 +113,8 @@ class ShortForm:
 
     def convert(
         self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
-    ) -> list[Element]:
-        """Return an element for each value. If there is none at all, return one element with that reason.
+    ) -> tuple[list[Element], int]:
+        """Return an element for each value, and the number of gaps. Without any value, one element has that reason.
 
         Raises:
             RequestTooLarge: The values exceed the `budget`.
@@ -132,14 +133,16 @@ class ShortForm:
         if self._config.zone:
             resolve_repeated_hour_of_reports([report for report in reports if report.error is None])
         results = [result for report in reports if report.findings for result in self._convert_report(report)]
+        gap_count = sum(report.gap_count for report in reports)
         if contexts and not results:
+            gap_count = max(gap_count - 1, 0)  # the element stands for the first gap
             results = [(Element(contexts[0]), MissingPartError(self._describe_lack_of_values(contexts[0])))]
         for element, error in results:
             if error is not None:
                 is_skipped = may_skip and isinstance(error, MissingPartError)
                 outcome = ElementOutcome.SKIPPED if is_skipped else ElementOutcome.REFUSED
                 element.leave_out(outcome, f"{error}{json_error}")
-        return [element for element, _ in results]
+        return [element for element, _ in results], gap_count
 
     def is_single_report(self, context: MessagePathContext) -> bool:
         """Return whether a whole message is one report, so that an input with `each` takes it beside its uploads.
@@ -168,7 +171,8 @@ class ShortForm:
         names = frozenset(finding.name for finding in findings or all_findings)
         if findings:
             self._unseen_names -= names
-        report = _Report(names, context=context, findings=findings)
+        gap_count = sum(finding.is_gap for finding in all_findings)
+        report = _Report(names, context=context, findings=findings, gap_count=gap_count)
         try:
             report.sensor = self._sensor.fill(context)
             report.time = self._read_time(context)

@@ -110,14 +110,16 @@ class MessageToUpdateConverter:
                 raise MalformedRequest(f"{error}{json_error}") from error
             may_skip = True
         # A snapshot would delete the thing whose element it skips.
-        elements = self._form.convert(
+        elements, gap_count = self._form.convert(
             contexts, json_error, RepetitionBudget(message, config), may_skip=may_skip and not config.before
         )
         if element_ids is not None:
             elements = [element for element in elements if element.compute_id() in element_ids]
             return ConvertedMessage(message, elements, contexts=contexts)
         is_atomic = config.receive and not config.accept_refused and not config.is_short_form
-        return ConvertedMessage(message, elements, self._form.before, is_atomic, config.filters, contexts=contexts)
+        return ConvertedMessage(
+            message, elements, self._form.before, is_atomic, config.filters, contexts=contexts, gap_count=gap_count
+        )
 
     def shorten(self, converted: ConvertedMessage, kept: Collection[Element]) -> InputMessage:
         """Return a large message without the elements that are not `kept`, unless the kept ones depend on those."""
@@ -159,7 +161,7 @@ class MessageToUpdateConverter:
         if self._find_json_elements is not None:
             return False
         budget = RepetitionBudget(message, self._config)
-        elements = self._form.convert([MessagePathContext(message, None, None)], "", budget, may_skip=False)
+        elements, _ = self._form.convert([MessagePathContext(message, None, None)], "", budget, may_skip=False)
         return any(element.outcome is None for element in elements)
 
     def _list_elements(self, message: InputMessage, pages: Sequence[Any]) -> list[MessagePathContext]:

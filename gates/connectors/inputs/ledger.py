@@ -141,6 +141,7 @@ class InputLedger:
         self._check_for_lost_values(converted)
         outcomes = [element.outcome for element in converted.elements if element.outcome is not None]
         self._track_silence(converted, outcomes)
+        outcomes += [ElementOutcome.SKIPPED] * converted.gap_count
         if outcomes and outcomes.count(ElementOutcome.CHANGED) == len(outcomes):
             self._element_counts[ElementOutcome.CHANGED] += len(outcomes)
             return

@@ -226,8 +226,9 @@ def _has_all_rights(post: Post) -> bool:
 
 def _build_outcome(converted: ConvertedMessage, *, has_details: bool) -> PostOutcome:
     counts = Counter(element.outcome for element in converted.elements)
+    counts[ElementOutcome.SKIPPED] += converted.gap_count
     skipped_count = counts[ElementOutcome.SKIPPED]
-    applied_count = len(converted.elements) - skipped_count - counts[ElementOutcome.REFUSED]
+    applied_count = counts.total() - skipped_count - counts[ElementOutcome.REFUSED]
     if not has_details:
         return PostOutcome(applied_count, skipped_count)
     reason = describe_dropped(converted.message, dropped).reason if (dropped := converted.dropped) else ""

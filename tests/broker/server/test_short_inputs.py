@@ -216,3 +216,14 @@ def test_repeated_reading_in_an_upload_counts_as_unchanged(reloadable):
     post(broker, build_report(0, t=0))
     counts = post(broker, *(build_report(minute, t=minute) for minute in (0, 1, 1, 2, 2, 2)))
     assert (counts["changed"], counts["unchanged"]) == (2, 4)
+
+
+@pytest.mark.quick
+def test_state_is_stored_and_each_gap_is_counted_without_being_set_aside(reloadable):
+    broker = reloadable(inputs={"a": INPUT | {"values": {"t": {"unit": "K"}, "h": {}}}})
+    reports = [build_report(0, t="NONE", h="NONE"), build_report(1, t="", h="n/a"), build_report(2, t=None)]
+    counts = post(broker, *reports)
+    assert (counts["changed"], counts["skipped"]) == (1, 3)
+    assert select(broker, "SELECT ?value { [] ex:value ?value }") == [("NONE",)]
+    assert "triplewire_input_skipped_total 3" in HTTP.get(f"{broker.http}/metrics").text.replace('{input="a"}', "")
+    assert list_set_aside(broker, "inputs.a") == []
