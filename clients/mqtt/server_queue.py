@@ -13,7 +13,8 @@ count with the previous one:
 | stayed | The window seems full. | The server refills the window, if no count was ever larger. |
 
 If the window seemed full, and acknowledgments then bring at least as many new messages, those come from the queue.
-Mosquitto 2.0.11 sends a whole window for each acknowledgment, so the count can rise.
+Mosquitto 2.0.11 sends a whole window for each acknowledgment, so the count can rise. If that happens before the window
+has ever seemed full, the two causes of a rise look alike. So such a rise does not prove that a backlog has ended.
 """
 
 from __future__ import annotations
@@ -29,11 +30,15 @@ class WindowSample(NamedTuple):
 
 
 class ServerQueueDetector:
-    """An observer of one connection's samples, which tells since when the server has been holding messages back."""
+    """An observer of one connection's samples, which tells since when the server has been holding messages back.
+
+    Attributes:
+        has_been_empty: Whether a sample has proved the server's queue to be empty.
+    """
 
     def __init__(self, in_flight: int, connected_at: float) -> None:
         self._in_flight = in_flight
-        self._connected_at = connected_at
+        self.has_been_empty = False
         self._largest_count = 0
         self._previous_sample = WindowSample(0, 0)
         self._previous_sample_time = connected_at
@@ -46,11 +51,6 @@ class ServerQueueDetector:
         """The last time at which the server's queue was empty, or None if nothing shows that messages wait in it."""
         return self._empty_at if self._is_holding else None
 
-    @property
-    def has_been_empty(self) -> bool:
-        """Whether a sample has shown the server's queue to be empty."""
-        return self._empty_at > self._connected_at
-
     def estimate_publish_time(self, now: float) -> float:
         """Return since when a message that arrives at `now` may have been waiting at the server."""
         return self._empty_at if self._seems_full else now
@@ -62,6 +62,7 @@ class ServerQueueDetector:
         has_acknowledged = sample.acknowledged_count > self._previous_sample.acknowledged_count
         if count == 0 or change < 0:
             self._record_empty_queue(now)
+            self.has_been_empty = True
         elif has_acknowledged and (self._seems_full or (change == 0 and count == self._largest_count)):
             self._seems_full = self._is_holding = True
         elif change == 0 and not has_acknowledged:
@@ -69,6 +70,7 @@ class ServerQueueDetector:
         else:
             self._record_empty_queue(self._previous_sample_time)
             self._seems_full = self._is_holding = count >= self._in_flight
+            self.has_been_empty |= not has_acknowledged and self._largest_count > 0
         self._largest_count = max(self._largest_count, count)
         self._previous_sample = sample
         self._previous_sample_time = now

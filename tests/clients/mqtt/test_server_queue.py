@@ -25,3 +25,19 @@ def test_server_holds_messages_only_while_it_keeps_its_window_full(samples, expe
         detector.add_sample(WindowSample(*sample), now)
         results.append(detector.holding_since)
     assert results == expected
+
+
+@pytest.mark.parametrize(
+    ("samples", "first_proof"),
+    [
+        pytest.param([(0, 0)], 1, id="no backlog"),
+        pytest.param([(20, 0), (400, 19), (790, 40), (600, 900)], 4, id="a window for each acknowledgment"),
+        pytest.param([(20, 0), (20, 0), (20, 50), (3, 90)], 4, id="fixed window"),
+        pytest.param([(3, 0), (5, 0)], 2, id="window with room"),
+    ],
+)
+def test_backlog_ends_only_when_a_sample_proves_the_queue_empty(samples, first_proof):
+    detector = ServerQueueDetector(in_flight=1000, connected_at=0)
+    for now, sample in enumerate(samples, 1):
+        detector.add_sample(WindowSample(*sample), now)
+        assert detector.has_been_empty == (now >= first_proof)
