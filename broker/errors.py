@@ -520,7 +520,7 @@ class InvalidSettings(ConfigError):
 
 
 class ProfileError(Exception):
-    """An application profile (JSAP file) is invalid. `path` locates the offending member in the JSON document."""
+    """An application profile (JSAP file) or a bound value is invalid. `path` names the JSON member or the variable."""
 
     def __init__(self, path: str, description: str) -> None:
         super().__init__(f"{path}: {description}" if path else description)
