@@ -49,6 +49,7 @@ def broker(tmp_path_factory):
 @pytest.fixture
 def visit(shared_page, broker):
     """Load the catalogue, and return a function that shows a route in the shared page."""
+    shared_page.keyboard.press("Escape")  # a failed test can leave a dialog open
     select_tab(shared_page, "Update")  # so that each test enters its view anew
     post_update(broker, f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {DATA} }}")
 
