@@ -117,8 +117,8 @@ export async function checkInference(probe, step, context = "") {
     return {
       title: `${step.label} needs inference`,
       text:
-        `The data has ${description}: ${name}. A broker with the embedded store infers the missing triples if its settings have ` +
-        'inference.rules = ["rdfs-plus"] and sparql.union_default_graph = false.' +
+        `The data has ${description}: ${name}. To infer the missing triples in the embedded store, set ` +
+        'inference.rules = ["rdfs-plus"], inference.hide_derived = true and sparql.union_default_graph = false.' +
         (step.graph || probe.outline.dataset ? " A named graph must also be listed in inference.graphs." : ""),
       fixes: [
         buildPath && createFix("Use a property path instead", probe.sparql, step.predicates[0].span, buildPath(name)),

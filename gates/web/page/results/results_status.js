@@ -77,7 +77,7 @@ export function createEvaluationBadge(results) {
           : "After each update that can affect it, the broker runs the whole query again. That is slow on a large dataset.",
       ),
       el("pre", { tabindex: 0 }, explanation.followed.replace(FULL_EVALUATION_PREFIX, "Reason: ")),
-      ...(warnings.length ? [el("h3", {}, "The cost of an update can grow with the data"), ...warnings] : []),
+      ...(warnings.length ? [el("h3", {}, "Warnings"), ...warnings] : []),
       el("h3", {}, "Triples that can affect it"),
       el("pre", { tabindex: 0 }, explanation.touched_by.join("\n") || "None"),
     ];
