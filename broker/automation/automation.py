@@ -47,10 +47,10 @@ from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 from triplewire.broker.telemetry.tracing import Trace
 
+from .alarms.late.watch import LateWatch
 from .alarms.rule import AlarmRule
 from .alarms.rule_set import AlarmRuleSet
 from .expiry_rule import ExpiryRule
-from .late_watch import LateWatch
 from .loops import NO_CHAIN, TriggerChain
 from .policy_set import PolicySet
 from .retention import RetentionPolicy

@@ -30,9 +30,9 @@ from triplewire.broker.readings.lateness import list_times, read_time
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.update.effects import Effect
 
+from .alarms.late.watch import LateWatch
 from .alarms.rule import AlarmRule
 from .alarms.shape import is_quantity
-from .late_watch import LateWatch
 from .rule_reach import RuleReach
 from .trigger import Trigger
 

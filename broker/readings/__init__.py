@@ -21,7 +21,7 @@ let them see the same states however the readings are packed into messages, and 
 6. **Each reading is applied once.** A portion leaves a receipt, from which a repeated message continues
    (`portion_keys.py`).
 7. **A rule never sees a late reading.** With the setting `late`, it judges the history's points afterward
-   (`automation/alarms/late.py`). Otherwise it warns. Inputs report wrong clocks (`late_readings.py`).
+   (`automation/alarms/late/`). Otherwise it warns. Inputs report wrong clocks (`late_readings.py`).
 
 An input keeps the order of its source, and merges Kafka's partitions by their timestamps. After a start or a shared
 outage, the backlogs of different inputs are merged too (`gates/connectors/inputs/backlog_merge.py`). Nothing orders two

@@ -20,7 +20,7 @@ from triplewire.broker.model import DeclaredReading, Elements, QuadDelta, QuadMa
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
 
-from .lateness import NO_TIME, Slot, compute_horizon, list_times
+from .lateness import Slot, compute_horizon, read_newest_time
 from .portions import NewReading, NewReadings
 
 _DEFAULT_GRAPH = DefaultGraph()
@@ -73,14 +73,11 @@ class DeclaredReadings:
     def find_new(self, *, may_be_repeated: bool) -> NewReadings:
         """Implement `Readings`."""
         horizon = compute_horizon()
-        stored_times = {node: self._read_stored_time(node, horizon) for node in self._examples}
+        slots = self.collect_slots()
+        stored_times = {slot[0].value: read_newest_time(slot, self._match_quads, horizon) for slot in slots}
         by_index = {}
         for index, (reading, time) in enumerate(zip(self.elements.declared, self.elements.times, strict=True)):
             if time >= stored_times[reading.node]:
                 values: dict[Hashable, object] = {reading.node: time}
                 by_index[index] = NewReading(values, (reading.sensor,))
         return NewReadings(by_index, frozenset())
-
-    def _read_stored_time(self, node: str, horizon: datetime) -> datetime:
-        quads = self._match_quads(NamedNode(node), self._has_time, None, _DEFAULT_GRAPH)
-        return max((time for _, time in list_times(quads) if time <= horizon), default=NO_TIME)

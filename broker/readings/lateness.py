@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
-from triplewire.broker.model import ElementOutcome
+from triplewire.broker.model import ElementOutcome, QuadMatcher
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.times import MAX_CLOCK_SKEW
@@ -32,6 +32,21 @@ NO_TIME = datetime.min.replace(tzinfo=UTC)
 def compute_horizon() -> datetime:
     """Return the latest time that is plausible for a reading."""
     return datetime.now(UTC) + MAX_CLOCK_SKEW
+
+
+def find_newest_times(times: Iterable[tuple[Slot, datetime]], horizon: datetime) -> dict[Slot, datetime]:
+    """Return the newest plausible time of each slot, which is `NO_TIME` if all its times are after the horizon."""
+    newest: dict[Slot, datetime] = {}
+    for slot, time in times:
+        newest[slot] = max(newest.get(slot, NO_TIME), time if time <= horizon else NO_TIME)
+    return newest
+
+
+def read_newest_time(slot: Slot, match_quads: QuadMatcher, horizon: datetime) -> datetime:
+    """Return the newest plausible time that the dataset has in a slot, or `NO_TIME`."""
+    subject, predicate, graph = slot
+    times = list_times(match_quads(subject, predicate, None, graph))
+    return find_newest_times(times, horizon).get(slot, NO_TIME)
 
 
 def list_slots(effect: Effect, time: datetime) -> list[Slot]:
@@ -53,17 +68,14 @@ def find_outdated_elements(effects: Sequence[Effect], times: Sequence[datetime])
     outcomes = {}
     for index, (effect, time) in enumerate(zip(effects, times, strict=True)):
         slots = list_slots(effect, time)
-        replaced: dict[Slot, datetime] = {}
-        for slot, old_time in list_times(effect.deleted):
-            if slot in slots:
-                replaced[slot] = max(replaced.get(slot, NO_TIME), old_time if old_time <= horizon else NO_TIME)
+        replaced = find_newest_times((pair for pair in list_times(effect.deleted) if pair[0] in slots), horizon)
         newest = min([newest_by_slot.setdefault(*item) for item in replaced.items()], default=NO_TIME)
         if time < newest:
             outcomes[index] = ElementOutcome.LATE
         elif slots and time > (first_horizon if newest == NO_TIME else horizon):
             outcomes[index] = ElementOutcome.FUTURE
         else:
-            newest_by_slot.update(dict.fromkeys(slots, time if time <= horizon else NO_TIME))
+            newest_by_slot.update(find_newest_times(((slot, time) for slot in slots), horizon))
     return outcomes
 
 

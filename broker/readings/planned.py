@@ -20,7 +20,7 @@ from pyoxigraph import Quad
 from triplewire.broker.model import Elements, QuadDelta
 from triplewire.broker.update.effects import Effect
 
-from .lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
+from .lateness import NO_TIME, Slot, compute_horizon, find_newest_times, list_slots, list_times
 from .portions import NewReading, NewReadings
 
 _Values: TypeAlias = dict[Slot, set[Any]]  # the objects that each property gets
@@ -68,9 +68,10 @@ class PlannedReadings:
         horizon = compute_horizon()
         # An observation has a slot too, but nothing replaces it.
         slots = [replaced.intersection(list_slots(*pair)) for pair in zip(self.effects, times, strict=True)]
-        newest = _find_newest(((slot, times[index]) for index, own in enumerate(slots) for slot in own), horizon)
-        stored = _find_newest((pair for pair in list_times(stored_quads) if pair[0] in newest), horizon)
-        last_document_time = max(stored.values(), default=horizon)
+        newest = find_newest_times(((slot, times[index]) for index, own in enumerate(slots) for slot in own), horizon)
+        stored_times = (pair for pair in list_times(stored_quads) if newest.get(pair[0], NO_TIME) != NO_TIME)
+        stored = find_newest_times(stored_times, horizon)
+        last_document_time = max(set(stored.values()) - {NO_TIME}, default=horizon)
         values = {}
         for index, (time, own_slots) in enumerate(zip(times, slots, strict=True)):
             stored_time = min((stored.get(slot, NO_TIME) for slot in own_slots), default=NO_TIME)
@@ -110,12 +111,3 @@ def _find_repeated_moments(values: dict[int, _Values], times: Sequence[datetime]
 
 def _get_slot(quad: Quad) -> Slot:
     return quad.subject, quad.predicate, quad.graph_name
-
-
-def _find_newest(times: Iterable[tuple[Slot, datetime]], horizon: datetime) -> dict[Slot, datetime]:
-    """Return the newest plausible time of each slot that has one."""
-    newest: dict[Slot, datetime] = {}
-    for slot, time in times:
-        if newest.get(slot, time) <= time <= horizon:
-            newest[slot] = time
-    return newest

@@ -29,7 +29,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.deadlines import NS_PER_SECOND
 
-from .late import LateRule
+from .late.rule import LateRule
 from .query import AlarmQuery
 from .transitions import TransitionWriter, format_in_graph
 

@@ -1,4 +1,4 @@
-"""The job that judges late readings, for the alarm rules that set `late` (`broker/automation/alarms/late.py`).
+"""The job that judges late readings, for the alarm rules that set `late` (`broker/automation/alarms/late/`).
 
 The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
 more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`.
@@ -19,10 +19,10 @@ from typing import Any, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode
 
-from triplewire.broker.automation.alarms.late import LateRule
-from triplewire.broker.automation.alarms.late_marks import Mark, Period
+from triplewire.broker.automation.alarms.late.marks import Mark, Period
+from triplewire.broker.automation.alarms.late.rule import LateRule
+from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.automation.alarms.rule import AlarmRule
-from triplewire.broker.automation.alarms.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError

@@ -1,4 +1,4 @@
-"""The marks and the stored alarms of a rule with the setting `late`. `late.py` explains how they are used."""
+"""The marks and the stored alarms of a rule with the setting `late`."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from typing import Any, NamedTuple
 
 from pyoxigraph import Literal, NamedNode, Quad
 
+from triplewire.broker.automation.alarms.shape import SingleReading
 from triplewire.broker.model import QuadMatcher, alarm_terms
 from triplewire.broker.model.alarm_terms import RuleTerms, get_graph_iri
 from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.readings.lateness import Slot, read_time
 from triplewire.broker.values.namespaces import XSD
-
-from .shape import SingleReading
 
 _XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 

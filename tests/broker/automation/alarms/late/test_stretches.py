@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import pytest
 from support import packed_readings as packed
 
-from triplewire.broker.automation.alarms.stretches import JudgedPoint, find_stretches
+from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, find_stretches
 
 
 def judge(readings, delay=packed.DELAY):

@@ -8,20 +8,32 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from itertools import chain
+from typing import Protocol
 
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.model import ElementOutcome, Elements, QuadMatcher
 from triplewire.broker.readings.elements import ElementPlan
-from triplewire.broker.readings.lateness import NO_TIME, Slot, compute_horizon, list_slots, list_times
+from triplewire.broker.readings.lateness import Slot, compute_horizon, list_slots, read_newest_time
 from triplewire.broker.update.effects import Effect
 
-from .alarms.late_marks import Period
-from .alarms.rule import AlarmRule
+from .marks import Period
+from .rule import LateRule
 
 log = logging.getLogger("triplewire.broker.automation")
 
 _WARNING_DURATION_S = 86_400.0
+
+
+class WatchedRule(Protocol):
+    """The members of `AlarmRule` that concern late readings."""
+
+    path: str
+    late: LateRule | None
+
+    @property
+    def late_advice(self) -> str:
+        """Advice for the operator about late readings that the rule has not judged."""
 
 
 class LateWatch:
@@ -30,7 +42,7 @@ class LateWatch:
     `count_values` returns how many of the values that an element replaces the rule with some name can read.
     """
 
-    def __init__(self, rules: Mapping[str, AlarmRule], count_values: Callable[[str, Effect], int]) -> None:
+    def __init__(self, rules: Mapping[str, WatchedRule], count_values: Callable[[str, Effect], int]) -> None:
         self._rules = rules
         self._count_values = count_values
         self._warnings: dict[str, tuple[float, str]] = {}  # each with the monotonic time of its last cause
@@ -46,8 +58,7 @@ class LateWatch:
                 indexes_by_slot[slot].append(index)
         horizon = compute_horizon()
         for slot, indexes in indexes_by_slot.items():
-            stored_times = (time for _, time in list_times(match_quads(slot[0], slot[1], None, slot[2])))
-            stored_time = max((time for time in stored_times if time <= horizon), default=NO_TIME)
+            stored_time = read_newest_time(slot, match_quads, horizon)
             times = [elements.times[index] for index in indexes]
             late_indexes = [index for index in indexes if plan.outcomes[index] is ElementOutcome.LATE]
             late_times = [elements.times[index] for index in late_indexes if elements.times[index] < stored_time]
@@ -64,7 +75,12 @@ class LateWatch:
         return marks
 
     def _add_marks(
-        self, marks: set[Quad], rule: AlarmRule, keys: Iterable[NamedNode], times: list[datetime], stored_time: datetime
+        self,
+        marks: set[Quad],
+        rule: WatchedRule,
+        keys: Iterable[NamedNode],
+        times: list[datetime],
+        stored_time: datetime,
     ) -> bool:
         """Mark the times that are not too late, and return whether that is all of them."""
         late = rule.late

@@ -1,13 +1,4 @@
-"""The setting `late` of an alarm rule: the SPARQL with which late readings are judged.
-
-Theory of operation. The dataset never gets a late reading, but a history does, and there it lies among the readings
-that came on time. So the write that has late readings only adds a *mark*: the key, and the period of those readings.
-A job (`broker/server/parts/late_alarms.py`) then evaluates the rule's conditions on the history's points around each
-mark, stores an alarm for each stretch that has none (`stretches.py`), and deletes the mark.
-
-All state is in the dataset and the history. So the order of the late readings does not matter, a kill loses nothing,
-and a replay finds its stretches covered.
-"""
+"""The SPARQL with which a rule judges late readings."""
 
 from __future__ import annotations
 
@@ -17,6 +8,9 @@ from datetime import timedelta
 
 from pyoxigraph import Literal, NamedNode
 
+from triplewire.broker.automation.alarms.query import AlarmQuery
+from triplewire.broker.automation.alarms.shape import Pattern, QueryPatterns, SingleReading
+from triplewire.broker.automation.alarms.transitions import format_in_graph
 from triplewire.broker.config import Config, HistoryConfig
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import alarm_terms
@@ -26,11 +20,8 @@ from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.namespaces import HISTORY
 
-from .late_marks import LateMarks, Mark, Period, build_time_literal
-from .query import AlarmQuery
-from .shape import Pattern, QueryPatterns, SingleReading
+from .marks import LateMarks, Mark, Period, build_time_literal
 from .stretches import Stretch
-from .transitions import format_in_graph
 
 _EARLIER_POINT_COUNT = 10  # these show the state before a period, and how often the sensor reports
 
