@@ -33,6 +33,7 @@ class AlarmQuery:
         shape: The readings that the rule compares.
         row_time: The variable with the time of a row's newest reading, or an empty string without `time`.
         row_id: The variable that tells a key's rows apart, or an empty string if they need no ID or cannot have one.
+        row_id_size: The number of nodes in such an ID, each of which is followed by a space.
         compared_variables: The names of the columns that the conditions use.
         quantities: The IRIs that the query names for the quantities that the rule stores, or else compares.
         base_declaration: The BASE with which an update must begin.
@@ -70,11 +71,13 @@ class AlarmQuery:
         self.shape = RuleShape(self._query, self._conditions, self.key, self.time)
         self.row_time = self.time
         self.row_id = ""
+        self.row_id_size = 0
         self._rows = self._query
         if (extended := self.shape.extend_query(self._columns)) is not None:
             self._rows = parse_query(extended.text, self._query.prologue)
             self.row_time = extended.time
             self.row_id = extended.row_id
+            self.row_id_size = extended.row_id_size
 
     def _parse(self, text: str, prologue: Prologue) -> ParsedSparql[tree.Select]:
         check_query_limits(text, self._config.limits)

@@ -100,7 +100,8 @@ class AlarmRuleSet:
     def _adopt_pending_alarms(self, name: str, rule: AlarmRule) -> None:
         store = self._store
         with store.store_lock:
-            if not StoredAlarms(name, rule.graph, store.match_quads).has_pending_alarm_without_witness():
+            alarms = StoredAlarms(name, rule.graph, store.match_quads)
+            if not alarms.has_pending_alarm_without_witness(rule.query.row_id_size):
                 return
 
         def write(before_write: BeforeWriteCallback) -> None:

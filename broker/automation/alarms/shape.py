@@ -2,8 +2,11 @@
 
 A *reading* is a node with a value that decides whether a row meets the conditions. If the query reads such a value with
 `ex:value`, in any namespace, the readings are the nodes with that property, and other values are limits. In any other
-vocabulary, each node with a deciding value may be a reading. All readings have their time in the same property as the
-rule's `time`.
+vocabulary, each node with a deciding value may be a reading.
+
+A reading's time is the one that the query names on its node, or else on the nearest node above it, as on an observation
+whose result has the value. Any value with such a time of its own is a reading too. If the query names no time, the
+reading has it where the rule's `time` is, or in the `ex:time` that belongs to its `ex:value`.
 
 A row is as new as the newest of its readings. So the query of a rule with several readings is rewritten to give that
 time, and an ID by which the transitions tell the rows of one key apart.
@@ -46,11 +49,12 @@ class SingleReading(NamedTuple):
 
 
 class ExtendedQuery(NamedTuple):
-    """The text of a query with further columns, and the variables of a row's time and of its ID."""
+    """A query with further columns, the variables of a row's time and of its ID, and the number of nodes in an ID."""
 
     text: str
     time: str
     row_id: str
+    row_id_size: int
 
 
 class QueryPatterns:
@@ -116,27 +120,32 @@ class RuleShape:
         )
         nodes = [node for each in (parsed, *conditions) for node in tree.walk(each.syntax_tree)]
         self._all_patterns = [*self._patterns.own, *self._patterns.nested]
+        self._nodes = {key, *(pattern.subject for pattern in self._all_patterns)}
+        self._own_nodes = {pattern.subject for pattern in self._patterns.own} if self._can_rewrite else set()
         time_sources = _find_sources(nodes, {time[1:]})
         self._times = [pattern for pattern in self._all_patterns if pattern.object in time_sources]
-        self._values = self._find_values(_find_sources(nodes, _list_tested_variables(nodes)))
+        self._deciding_variables = _find_sources(nodes, _list_tested_variables(nodes))
+        deciding = self._list_deciding_patterns()
+        self._values = self._find_values(deciding)
         self._readings = list(dict.fromkeys(pattern.subject for pattern in self._values))
         self.has_one_reading = self._check_for_one_reading()
         self.quantities = self._find_quantities()
         self._untimed_readings = self._list_untimed_readings()
-        self.ignores_a_time = self._check_for_ignored_time()
+        self.ignores_a_time = self._check_for_ignored_time(deciding)
 
-    def _find_values(self, deciding_variables: Collection[str]) -> list[Pattern]:
+    def _list_deciding_patterns(self) -> list[Pattern]:
+        variables = self._deciding_variables - self._nodes
+        return [pattern for pattern in self._all_patterns if pattern.object in variables and not self._is_time(pattern)]
+
+    def _find_values(self, deciding: Sequence[Pattern]) -> list[Pattern]:
         """Return the patterns of the readings' values."""
-        links = {self._key, *(pattern.subject for pattern in self._all_patterns)}
-        deciding = [
-            pattern
-            for pattern in self._all_patterns
-            if pattern.object in deciding_variables and pattern.object not in links and not self._is_time(pattern)
-        ]
         constants = [pattern for pattern in self._all_patterns if not pattern.object.startswith("?")]
         if values := [each for each in (*deciding, *constants) if _VALUE_PROPERTY_PATTERN.fullmatch(each.predicate)]:
             timed_nodes = {pattern.subject for pattern in self._all_patterns if self._has_time_property(pattern)}
             timed_nodes.difference_update(pattern.subject for pattern in values)
+            for pattern in deciding:
+                if any(map(self._is_reading_time, self._find_separate_times(pattern.subject, values))):
+                    timed_nodes.add(pattern.subject)
             return values + [pattern for pattern in deciding if pattern.subject in timed_nodes]
         # A nested pattern with another property is more likely a mute or a class than a reading.
         predicates = {pattern.predicate for pattern in deciding if pattern in self._patterns.own}
@@ -147,6 +156,42 @@ class RuleShape:
 
     def _is_time(self, pattern: Pattern) -> bool:
         return self._has_time_property(pattern) or bool(_TIME_PROPERTY_PATTERN.fullmatch(pattern.predicate))
+
+    def _is_reading_time(self, time: Pattern) -> bool:
+        """Check whether a time is that of a reading. One that a condition tests can also be a deadline."""
+        return self._is_named_like_time(time) or time.object not in self._deciding_variables
+
+    def _is_named_like_time(self, pattern: Pattern) -> bool:
+        return any(_split_iri(pattern.predicate)[1] == _split_iri(time.predicate)[1] for time in self._times)
+
+    def _list_links_above(self, node: str) -> list[Pattern]:
+        """Return the patterns that lead to a node, from the nearest one up to the key."""
+        links: list[Pattern] = []
+        while node != self._key:
+            link = next((each for each in self._all_patterns if each.object == node and each not in links), None)
+            if link is None:
+                break
+            links.append(link)
+            node = link.subject
+        return links
+
+    def _list_nodes_upward(self, node: str) -> list[str]:
+        return [node, *(link.subject for link in self._list_links_above(node))]
+
+    def _find_times(self, node: str) -> list[Pattern]:
+        """Return the times that the query names for a node, or else for the nearest node above it that has any."""
+        if not self._times:
+            return []
+        all_times = [each for each in self._all_patterns if self._is_time(each) and each.object not in self._nodes]
+        for subject in self._list_nodes_upward(node):
+            if times := [time for time in all_times if time.subject == subject]:
+                return list(filter(self._is_named_like_time, times)) or times
+        return []
+
+    def _find_separate_times(self, node: str, values: Iterable[Pattern]) -> list[Pattern]:
+        """Return the times of a node, except for those of some values and of the sensors that have them."""
+        other_nodes = {each for value in values for each in self._list_nodes_upward(value.subject)}
+        return [time for time in self._find_times(node) if time.subject not in other_nodes]
 
     def _check_for_one_reading(self) -> bool:
         if len(self._readings) != 1 or self._parsed.syntax_tree.is_aggregate:
@@ -177,14 +222,31 @@ class RuleShape:
         timed_readings = {pattern.subject for pattern in self._times}
         return [reading for reading in self._readings if reading not in timed_readings]
 
-    def _check_for_ignored_time(self) -> bool:
+    def _list_named_times(self) -> list[Pattern]:
+        """Return the times that the query names for the readings that lack the rule's `time`."""
+        return [time for reading in self._untimed_readings for time in self._find_times(reading)]
+
+    def _list_followed_times(self) -> list[Pattern]:
+        return [
+            time for time in self._list_named_times() if time.subject in self._own_nodes and self._is_reading_time(time)
+        ]
+
+    def _check_for_ignored_time(self, deciding: Collection[Pattern]) -> bool:
         if not self._times:
             return False
-        own_readings = {pattern.subject for pattern in self._patterns.own} if self._can_rewrite else set()
-        if not own_readings.issuperset(self._untimed_readings):
+        if any(each not in self._own_nodes and not self._is_below_own_time(each) for each in self._untimed_readings):
             return True
-        other_times = [each for each in self._patterns.own if self._is_time(each) and not self._has_time_property(each)]
-        return len(self._values) > 1 and any(pattern.subject in self._readings for pattern in other_times)
+        times = self._list_named_times()
+        for pattern in self._patterns.own:
+            if pattern in deciding:
+                times += self._find_separate_times(pattern.subject, self._values)
+            elif len(self._values) > 1 and pattern.subject in self._readings and self._is_time(pattern):
+                times.append(pattern)  # one node can have a time for each of its values
+        return not {*self._times, *self._list_followed_times()}.issuperset(times)
+
+    def _is_below_own_time(self, reading: str) -> bool:
+        """Check whether the rule's `time` comes from a node above a reading, which is not another reading."""
+        return any(time in self._times and time.subject not in self._readings for time in self._find_times(reading))
 
     def find_single_reading(self) -> SingleReading | None:
         """Return the patterns of the reading, if the rule compares one value whose time is the rule's `time`."""
@@ -209,19 +271,25 @@ class RuleShape:
 
     def extend_query(self, columns: Sequence[str]) -> ExtendedQuery | None:
         """Return the query with the names in `columns`, a row's time and its ID, or None if the rule needs neither."""
-        own_subjects = {pattern.subject for pattern in self._patterns.own}
         nodes = [*self._readings, *(pattern.subject for pattern in self._times)]
-        nodes = [node for node in dict.fromkeys(nodes) if node in own_subjects]
-        if self.has_one_reading or not (self._times and self._can_rewrite and nodes):
+        nodes = [node for node in dict.fromkeys(nodes) if node in self._own_nodes]
+        if self.has_one_reading or not (self._times and nodes):
             return None
         rewriter = SparqlTextRewriter(self._parsed)
         new_columns = []
         row_time = self._time
-        for time in self._add_time_patterns(rewriter):
+        times = self._add_time_patterns(rewriter)
+        for time in dict.fromkeys(each.object for each in times):
             newer_time = self._create_variable()
             new_columns.append(f"(IF(COALESCE({time} > {row_time}, false), {time}, {row_time}) AS {newer_time})")
             row_time = newer_time
         row_id = self._create_variable()
+        # Version 0.9 did not follow these times. The longer ID shows that its pending alarms need a new start.
+        nodes += [
+            time.subject
+            for time in times
+            if time.subject not in self._readings or time.predicate != self._times[0].predicate
+        ]
         names = [f'IF(BOUND({node}), STR({node}), ""), " "' for node in nodes if node.startswith("?")]
         new_columns.append(f"(CONCAT({', '.join(names)}) AS {row_id})")
         select = self._parsed.syntax_tree
@@ -232,20 +300,43 @@ class RuleShape:
             span = select.star_text_span
             old_columns = " ".join(f"?{name}" for name in columns)
         rewriter.replace(*span, " ".join([old_columns, *new_columns]))
-        return ExtendedQuery(rewriter.text(), row_time, row_id)
+        return ExtendedQuery(rewriter.text(), row_time, row_id, len(names))
 
-    def _add_time_patterns(self, rewriter: SparqlTextRewriter) -> list[str]:
-        """Name the blank nodes, and return a variable with the time of each further reading."""
-        time_property = self._times[0].predicate
-        times = {each.subject: each.object for each in self._patterns.own if each.predicate == time_property}
+    def _add_time_patterns(self, rewriter: SparqlTextRewriter) -> list[Pattern]:
+        """Name the blank nodes, and return the patterns with the times of the further readings."""
+        places = [time[:2] for time in self._list_followed_times()]
+        places += [place for reading in self._untimed_readings for place in self._list_time_places(reading)]
+        times = [pattern for pattern in self._patterns.own if pattern[:2] in places and pattern not in self._times]
+        named_places = {pattern[:2] for pattern in self._patterns.own}
+        unnamed_places = [place for place in dict.fromkeys(places) if place not in named_places]
         for block, patterns in self._patterns.by_block:
             text = _format_patterns(patterns)
-            for subject, _, _ in patterns:
-                if subject in self._untimed_readings and subject not in times:
-                    times[subject] = self._create_variable()
-                    text += f" OPTIONAL {{ {subject} {time_property} {times[subject]} }}"
+            subjects = {pattern.subject for pattern in patterns}
+            for place in [place for place in unnamed_places if place[0] in subjects]:
+                unnamed_places.remove(place)
+                times.append(Pattern(*place, self._create_variable()))
+                text += f" OPTIONAL {{ {_format_patterns(times[-1:])} }}"
             rewriter.replace(block.start_offset, block.end_offset, text)
-        return [times[reading] for reading in self._untimed_readings if reading in times]
+        return times
+
+    def _list_time_places(self, reading: str) -> Iterator[tuple[str, str]]:
+        """Yield each node and property in which a reading can have a time that the query does not name."""
+        own_time = self._times[0]
+        yield reading, own_time.predicate
+        own_links = {
+            link.predicate
+            for other in self._readings
+            if self._is_below_own_time(other)
+            for link in self._list_links_above(other)
+            if link.subject == own_time.subject
+        }
+        for link in self._list_links_above(reading):
+            if link.predicate in own_links:
+                yield link.subject, own_time.predicate
+        own_properties = {value.predicate for value in self._values if value.subject == own_time.subject}
+        for subject, predicate, _ in self._values:
+            if subject == reading and predicate not in own_properties and _VALUE_PROPERTY_PATTERN.fullmatch(predicate):
+                yield reading, f"{_split_iri(predicate)[0]}time>"
 
     def _create_variable(self) -> str:
         return f"?{next(self._patterns.new_names)}"
@@ -254,6 +345,12 @@ class RuleShape:
 def is_quantity(predicate: str) -> bool:
     """Check whether the IRI of a predicate is that of `ex:property`, in any namespace."""
     return predicate.endswith(("/property", "#property", ":property"))
+
+
+def _split_iri(text: str) -> tuple[str, str]:
+    """Return the namespace and the local name of an IRI, each with its angle bracket."""
+    index = max(map(text.rfind, "/#:")) + 1
+    return text[:index], text[index:]
 
 
 def _format_patterns(patterns: Iterable[Pattern]) -> str:

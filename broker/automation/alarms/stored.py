@@ -52,10 +52,13 @@ class StoredAlarms:
         """Return the number of keys that meet the condition, but whose delay has not passed."""
         return len(self._list_alarms(self._terms.pending_for))
 
-    def has_pending_alarm_without_witness(self) -> bool:
-        """Check whether some pending alarm does not name the row that keeps it pending."""
-        alarms = self._list_alarms(self._terms.pending_for)
-        return not all(self._match(alarm, self._terms.pending_row, None) for alarm in alarms)
+    def has_pending_alarm_without_witness(self, row_id_size: int) -> bool:
+        """Check whether some pending alarm does not name its row by an ID with this number of nodes."""
+        for alarm in self._list_alarms(self._terms.pending_for):
+            witnesses = [quad.object for quad in self._match(alarm, self._terms.pending_row, None)]
+            if not any(isinstance(each, Literal) and each.value.count(" ") == row_id_size for each in witnesses):
+                return True
+        return False
 
     def plan_removal(self, now_ns: int) -> QuadChanges:
         """Return the changes that clear the open alarms and delete the pending ones. Cleared alarms stay."""

@@ -110,20 +110,22 @@ class TransitionWriter:
         return f"{query.base_declaration} SELECT {column} {self._format_rows()}"
 
     def write_adoption(self) -> str:
-        """Return an update that lets each pending alarm without a witness begin at its row's newest reading.
+        """Return an update that lets each pending alarm without a valid witness begin at its row's newest reading.
 
-        Its delay began at the time of just one reading, as up to version 0.8. The broker has noticed the row at or
+        An earlier version began its delay without following all times of the row. The broker has noticed the row at or
         after the true beginning, and the row's readings may have been replaced since, so the earlier of both counts.
         """
         query = self._query
         terms = self._terms
-        newest, witness, bound, start = map(query.create_variable, ["newest", "witness", "bound", "start"])
+        newest, witness, bound, start = map(query.create_variable, ["newest", "newWitness", "bound", "start"])
+        old_witness = self._first_reading.row_id
         return self._format_update(
-            delete=self._format_state({terms.pending_since: self._since}),
+            delete=self._format_state({terms.pending_since: self._since, terms.pending_row: old_witness}),
             insert=self._format_state({terms.pending_since: start, terms.pending_row: witness}),
             where=f"""
                 {self._format_pending_template(_Reading())}
-                FILTER NOT EXISTS {{ {self._format_state({terms.pending_row: "[]"})} }}
+                {self._format_optional_state({terms.pending_row: old_witness})}
+                FILTER(STRLEN(REPLACE(COALESCE({old_witness}, ""), "[^ ]", "")) != {query.row_id_size})
                 {{
                     SELECT {query.key} (MIN({query.row_time}) AS {newest}) (MAX({query.row_id}) AS {witness})
                     {{ {self._format_rows()} FILTER{query.format_when()} FILTER(BOUND({query.row_id})) }}

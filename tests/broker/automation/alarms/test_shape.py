@@ -9,6 +9,7 @@ from support.alarms import TW, AlarmBroker
 from support.automation import PREFIXES
 from support.clocked import time_literal
 
+from triplewire.broker.automation.alarms import rule
 from triplewire.broker.automation.alarms.rule import AlarmRule
 from triplewire.broker.automation.alarms.shape import RuleShape
 from triplewire.broker.config import Config, build_section
@@ -17,6 +18,9 @@ from triplewire.spu.units.unit import EvaluationStrategy
 WINDOW = "?window :in ?room ; :reading [ :property :open ; :value ?open ; :time ?time ] ."
 VALVE = "?valve :in ?room ; :reading [ :property :heat ; :value ?heat ] ."
 FLAT_WINDOW = "?window :in ?room ; :open ?open ; :at ?time ."
+OBSERVED_WINDOW = "?window :in ?room ; :opening [ :hasResult/:number ?open ; :resultTime ?time ] ."
+OBSERVED_VALVE = "?valve :in ?room ; :heating [ :hasResult/:number ?heat ; :resultTime ?other ] ."
+OTHER_VALVE = "?valve :in ?room ; <urn:b:reading> [ <urn:b:property> :heat ; <urn:b:value> ?heat ] ."
 QUERIES = {
     "blank_nodes": f"SELECT * {{ {WINDOW} {VALVE} }}",
     "both_times": f"SELECT * {{ {WINDOW} {VALVE.replace('?heat', '?heat ; :time ?other')} }}",
@@ -25,6 +29,12 @@ QUERIES = {
     "computed": f"SELECT * {{ {WINDOW} {VALVE.replace('?heat', '?level')} BIND(?level * 1 AS ?heat) }}",
     "optional": f"SELECT * {{ {WINDOW} OPTIONAL {{ {VALVE} }} }}",
     "own_vocabulary": f"SELECT * {{ {FLAT_WINDOW} ?valve :in ?room ; :heat ?heat }}",
+    "results": f"SELECT * {{ {OBSERVED_WINDOW} {OBSERVED_VALVE} }}",
+    "results_with_one_time": f"SELECT * {{ {OBSERVED_WINDOW} {OBSERVED_VALVE.replace('; :resultTime ?other', '')} }}",
+    "value_and_result": f"SELECT * {{ {WINDOW} {OBSERVED_VALVE} }}",
+    "result_and_value": f"SELECT * {{ {OBSERVED_WINDOW} {VALVE} }}",
+    "two_bases": f"SELECT * {{ {WINDOW} {OTHER_VALVE.replace('?heat', '?heat ; <urn:b:time> ?other')} }}",
+    "two_bases_with_one_time": f"SELECT * {{ {WINDOW} {OTHER_VALVE} }}",
 }
 RULE = {"key": "room", "when": "?open = 1 && ?heat = 1", "for": "10m", "time": "time"}
 QUANTITIES = {"w1": "open", "w2": "open", "v": "heat"}
@@ -41,12 +51,17 @@ def format_minute(minute):
 
 
 def report(broker, device, value, minute):
-    """Store a state in both vocabularies. Minute 1000 is the present."""
+    """Store a state in each vocabulary. Minute 1000 is the present."""
     quantity = QUANTITIES[device]
+    time = format_minute(minute)
     broker.update(
         f"""DELETE WHERE {{ :{device}_r ?p ?o }} ; DELETE WHERE {{ :{device} :{quantity} ?v ; :at ?t }} ;
-        INSERT DATA {{ :{device} :reading :{device}_r ; :{quantity} {value} ; :at {format_minute(minute)} .
-            :{device}_r :property :{quantity} ; :value {value} ; :time {format_minute(minute)} }}"""
+        DELETE WHERE {{ :{device}_b ?p ?o }} ; DELETE WHERE {{ :{device}_o :resultTime ?t . :{device}_n :number ?v }} ;
+        INSERT DATA {{ :{device} :reading :{device}_r ; :{quantity} {value} ; :at {time} ;
+                <urn:b:reading> :{device}_b ; :{quantity}ing :{device}_o .
+            :{device}_r :property :{quantity} ; :value {value} ; :time {time} .
+            :{device}_b <urn:b:property> :{quantity} ; <urn:b:value> {value} ; <urn:b:time> {time} .
+            :{device}_o :hasResult :{device}_n ; :resultTime {time} . :{device}_n :number {value} }}"""
     )
 
 
@@ -98,20 +113,36 @@ def test_clock_of_a_closed_window_does_not_lengthen_a_short_overlap():
 
 
 @pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("name", ["blank_nodes", "results"])
 @pytest.mark.parametrize(("end_minute", "periods"), [(1009, []), (1010, [(1000, 1010)])])
 def test_alarm_that_began_at_the_time_of_one_reading_continues_from_the_newest(
-    tmp_path, monkeypatch, end_minute, periods
+    tmp_path, monkeypatch, name, end_minute, periods
 ):
     store = {"data": str(tmp_path)}
     with monkeypatch.context() as patch:
-        patch.setattr(RuleShape, "extend_query", lambda *_: None)  # as in version 0.8
-        with start(store=store) as broker:
+        patch.setattr(rule, "_RULES_IN_USE", {})
+        if name == "results":  # as in version 0.9
+            patch.setattr(RuleShape, "_find_times", lambda *_: [])
+        else:  # as in version 0.8
+            patch.setattr(RuleShape, "extend_query", lambda *_: None)
+        with start(name, store=store) as broker:
             for state in ("w1", 1, 960), ("v", 1, 1000), ("v", 1, 1004):
                 report(broker, *state)
-    with start(store=store) as broker:
+    with start(name, store=store) as broker:
         assert broker.counts == (0, 0)
         report(broker, "v", 0, end_minute)
         assert_alarms(broker, periods)
+
+
+def test_restart_keeps_the_start_of_a_pending_alarm(tmp_path):
+    store = {"data": str(tmp_path)}
+    with start("results", store=store) as broker:
+        for state in ("w1", 1, 960), ("v", 1, 970), ("v", 1, 974):
+            report(broker, *state)
+    with start("results", store=store) as broker:
+        report(broker, "v", 0, 980)
+        assert_alarms(broker, [(970, 980)])
 
 
 def build_rule(query, **settings):
@@ -133,6 +164,10 @@ GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?ti
         (SEPARATE_TIMES.replace("?time", "?t").replace("}", "BIND(IF(?t > ?other, ?t, ?other) AS ?time) }"), False),
         (GROUPED, True),
         (f"SELECT * {{ {WINDOW} {{ SELECT ?room ?heat {{ {VALVE} }} }} }}", True),
+        (f"SELECT * {{ {OBSERVED_WINDOW} {{ SELECT ?room ?heat {{ {OBSERVED_VALVE} }} }} }}", True),
+        (f"SELECT * {{ {WINDOW} {{ SELECT ?room ?heat {{ {OBSERVED_VALVE} }} }} }}", True),
+        (f"SELECT * {{ {WINDOW} {OBSERVED_VALVE} FILTER(?other < ?time) }}", True),
+        (f"SELECT * {{ {OBSERVED_WINDOW} {OBSERVED_VALVE} FILTER(?other < ?time) }}", False),
         ("SELECT * { ?room :open ?open ; :heat ?heat ; :at ?time }", False),
     ],
 )
@@ -140,7 +175,17 @@ def test_time_that_the_rule_cannot_follow_gets_a_warning(query, is_warned):
     assert [warning.partition(":")[0] for warning in build_rule(query).list_warnings()] == ["alarms.a.time"] * is_warned
 
 
-@pytest.mark.parametrize("further_pattern", ["", "FILTER NOT EXISTS { ?room :muted true }", "?room :kind [ :max ?m ]"])
+@pytest.mark.parametrize(
+    "further_pattern",
+    [
+        "",
+        "FILTER NOT EXISTS { ?room :muted true }",
+        "?room :kind [ :max ?m ]",
+        "?room :installedAt ?installed",
+        "?zone :limit ?limit ; :locatedAt ?room",
+        "?room :kind [ :limit ?limit ; :expiresAt ?end ] FILTER(?end > NOW())",
+    ],
+)
 def test_rule_on_one_reading_is_not_rewritten(further_pattern):
     reading = "?room :limit ?limit ; :reading [ :property :t ; :value ?value ; :time ?time ]"
     query = build_rule(f"SELECT * {{ {reading} . {further_pattern} }}", when="?value > ?limit").query
