@@ -80,6 +80,7 @@ class TransitionWriter:
         self._alarm = query.create_variable("alarm")
         self._since = query.create_variable("since")
         self._noticed_at = query.create_variable("noticedAt")
+        self._raised_at = query.create_variable("raisedAt")
         unit = query.create_variable("unit")
         self._unit_pattern = query.format_unit(unit)
         self._reading = _Reading(query.value, unit if self._unit_pattern else "", query.row_id)
@@ -146,7 +147,7 @@ class TransitionWriter:
     def _write_raise_without_delay(self) -> str:
         return self._format_update(
             insert=f"{self._format_alarm_template(self._reading)} {self._format_stored_in()}",
-            where=self._format_new_alarms(),
+            where=f"{self._format_new_alarms()} BIND(NOW() AS {self._raised_at})",
         )
 
     def _write_raise(self) -> str:
@@ -156,7 +157,8 @@ class TransitionWriter:
             insert=self._format_alarm_template(self._reading),
             where=f"""
                 {self._format_pending_alarms()} {self._format_rows()} {self._unit_pattern}
-                FILTER{self._query.format_when()} FILTER({is_due})""",
+                FILTER{self._query.format_when()} FILTER({is_due})
+                BIND(NOW() AS {self._raised_at})""",
         )
 
     def _write_settle(self) -> str:
@@ -175,7 +177,8 @@ class TransitionWriter:
                     {{ {self._format_rows_of_pending_alarms(is_met, has_lasted)} }}
                     GROUP BY {self._alarm} HAVING(COUNT({is_met}) = 0)
                 }}
-                BIND(IF({is_raised}, {self._alarm}, {NO_VALUE}) AS {raised})""",
+                BIND(IF({is_raised}, {self._alarm}, {NO_VALUE}) AS {raised})
+                BIND(NOW() AS {self._raised_at})""",
         )
 
     def _write_settle_with_witness(self) -> str:
@@ -210,7 +213,8 @@ class TransitionWriter:
                 FILTER({is_over} || {successor} != "")
                 BIND(IF({is_over}, {alarm}, {NO_VALUE}) AS {settled})
                 BIND(IF({is_over}, {NO_VALUE}, {alarm}) AS {continued})
-                BIND(IF({is_over} && {is_raised}, {alarm}, {NO_VALUE}) AS {raised})""",
+                BIND(IF({is_over} && {is_raised}, {alarm}, {NO_VALUE}) AS {raised})
+                BIND(NOW() AS {self._raised_at})""",
         )
 
     def _write_clear(self) -> str:
@@ -360,6 +364,7 @@ class TransitionWriter:
             alarm_terms.RULE: str(self._terms.rule),
             alarm_terms.ABOUT: self._query.key,
             alarm_terms.SINCE: self._since,
+            alarm_terms.RAISED_AT: self._raised_at,
             alarm_terms.VALUE: reading.value,
             alarm_terms.UNIT: reading.unit,
             self._terms.open_for: self._query.key,

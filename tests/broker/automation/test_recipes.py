@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from support.alarms import ALARM_TRIGGERS
+from support.alarms import ALARM_TRIGGERS, DELAYED, TW, AlarmBroker
 from support.automation import AutomatedBroker
 from support.clocked import SECOND, START, time_literal
 
@@ -114,3 +114,20 @@ def test_last_changed_ignores_equal_values_and_restarts(start):
             broker.advance(60 * minute)
             set_temperature(broker, value)
             assert broker.select("SELECT ?t { :a :changedAt ?t }") == [f"2027-01-15T08:0{changed_minute}:00Z"]
+
+
+@pytest.mark.parametrize(("has_raised_at", "waiting_s"), [(True, 5), (False, 0)])
+def test_escalation_counts_from_the_page_or_else_from_the_start(has_raised_at, waiting_s):
+    page = (Path(__file__).parents[3] / "docs" / "use" / "on-call.md").read_text(encoding="utf-8")
+    settings = tomllib.loads(re.search(r"(\[outputs.manager\].*?)```", page, re.DOTALL)[1])
+    with AlarmBroker(alarms={"warm": DELAYED}) as broker:
+        broker.update("INSERT DATA { :a :limit 30 }")
+        broker.report(35)
+        broker.advance(60)
+        if not has_raised_at:
+            broker.update(f"{TW} DELETE WHERE {{ ?alarm tw:raisedAt ?time }}")
+        manager = broker.subscribe(TW + settings["outputs"]["manager"]["query"])
+        broker.advance(waiting_s)
+        assert bool(manager.bag) != has_raised_at
+        broker.advance(0.5)
+        assert len(manager.bag) == 1

@@ -82,6 +82,7 @@ class Alarm:
     since_s: int
     value: object
     noticed_s: int = field(default=0, compare=False)
+    raised_s: int | None = None
     cleared_s: int | None = None
     ended_s: int | None = None
     is_missing: bool = False
@@ -139,6 +140,7 @@ class Model:
             has_lasted = rule.has_time and any(row.time_s >= alarm.since_s + rule.delay_s for row in rows)
             if has_lasted or (abnormal and self.now_s >= alarm.noticed_s + rule.delay_s):
                 alarm.value = abnormal.value if abnormal else alarm.value
+                alarm.raised_s = self.now_s
                 self.open[name, key] = self.pending.pop((name, key))
                 self.alarms.append(alarm)
             elif not abnormal:
@@ -374,10 +376,10 @@ class Scenario:
             self.broker.reload(alarms=self.build_settings())
 
     def check(self):
-        pattern = """?alarm tw:rule ?rule ; tw:about ?key ; tw:since ?since ; tw:value ?value
+        pattern = """?alarm tw:rule ?rule ; tw:about ?key ; tw:since ?since ; tw:value ?value ; tw:raisedAt ?raised
             OPTIONAL { ?alarm tw:clearedAt ?clearedAt } OPTIONAL { ?alarm tw:endedAt ?endedAt }
             OPTIONAL { ?alarm tw:missingSince ?missingSince }"""
-        columns = """?rule ?key ?since ?value (COALESCE(?clearedAt, "-") AS ?cleared)
+        columns = """?rule ?key ?since ?value ?raised (COALESCE(?clearedAt, "-") AS ?cleared)
             (COALESCE(?endedAt, "-") AS ?ended) (BOUND(?missingSince) AS ?missing)"""
         stored = [
             parse_alarm(row) for row in self.broker.select(f"{TW} SELECT {columns} {{ {in_any_graph(pattern)} }}")
@@ -391,10 +393,10 @@ class Scenario:
 
 
 def parse_alarm(row):
-    rule, key, since, value, cleared, ended, missing = row.split()
+    rule, key, since, value, raised, cleared, ended, missing = row.split()
     value = TEXT if f'"{value}"' == TEXT else Fraction(value)
-    ends = {"cleared_s": parse_second(cleared), "ended_s": parse_second(ended)}
-    return Alarm(rule.rpartition(":")[2], key, parse_second(since), value, is_missing=missing == "true", **ends)
+    times = {"raised_s": parse_second(raised), "cleared_s": parse_second(cleared), "ended_s": parse_second(ended)}
+    return Alarm(rule.rpartition(":")[2], key, parse_second(since), value, is_missing=missing == "true", **times)
 
 
 def parse_second(text):

@@ -34,6 +34,7 @@ def test_alarm_stores_its_rule_key_start_value_and_end():
             "urn:triplewire:about a",
             "urn:triplewire:clearedAt 2027-01-15T08:01:00Z",
             "urn:triplewire:endedAt 2027-01-15T08:00:50Z",
+            "urn:triplewire:raisedAt 2027-01-15T08:01:00Z",
             "urn:triplewire:rule urn:triplewire:alarms:warm",
             "urn:triplewire:since 2027-01-15T07:59:55Z",
             "urn:triplewire:value 33",
