@@ -8,11 +8,14 @@ import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from itertools import product, zip_longest
 
 import httpx
 import pytest
 from paho.mqtt import publish
+from support import outages
 from support import packed_readings as packed
+from support.alarms import in_any_graph
 from support.feeds import FeedServer
 from support.following import update
 from support.kafka_topics import create_topic, produce
@@ -319,3 +322,88 @@ def test_backlog_after_a_live_reading_raises_the_same_alarms_once(tmp_path, orde
 def list_pages(pager):
     """Return the distinct messages. After a kill, an output sends its last one again, with the same ID."""
     return list({request.id: tuple(json.loads(request.body)) for request in pager.came}.values())
+
+
+# --- outages --------------------------------------------------------------------------------------------------------
+
+DELAY_STEPS = {"high": 3, "instant": 0}
+OUTAGE_RULES = {"high": LATE_RULE | {"for": "15m"}, "instant": LATE_RULE | {"for": "", "graph": "urn:alarms"}}
+OUTAGE_PAGER = {
+    "query": f"SELECT ?alarm {{ {in_any_graph('?sensor tw:openAlarm ?alarm')} }}",
+    "body": '["page", "$alarm"]',
+    "body_removed": '["clear", "$alarm"]',
+}
+_STATE = """{ ?alarm tw:about ?key ; tw:since ?since ; tw:raisedAt []
+              OPTIONAL { ?alarm tw:clearedAt [] ; tw:endedAt ?time } BIND(COALESCE(?time, "open") AS ?end) }
+    UNION { ?alarm <urn:triplewire:alarms:high#pendingFor> ?key ; <urn:triplewire:alarms:high#pendingSince> ?since
+            BIND("pending" AS ?end) }"""
+STATES_OF_ALARMS = f"SELECT ?alarm ?key ?since ?end {{ {in_any_graph(_STATE)} }}"
+ANY_MARKS = """SELECT * { { ?mark <urn:triplewire:alarms:high#lateFor> ?key }
+    UNION { GRAPH ?g { ?mark <urn:triplewire:alarms:instant#lateFor> ?key } } }"""
+POINT_COUNT = "SELECT (COUNT(*) AS ?n) { SERVICE h:readings { [] h:key_sensor ?sensor ; h:time ?time } }"
+
+
+def format_step(step):
+    return step if isinstance(step, str) else packed.build_reading("", outages.STEP_MINUTES * step, 0)["time"]
+
+
+def assert_on_time_state(site, pager, values_by_sensor):
+    """Wait until the broker has judged some readings, and compare its alarms and its pages with the model."""
+    point_count = sum(map(len, values_by_sensor.values()))
+    wait_until(lambda: select(site, POINT_COUNT) == [[str(point_count)]], 120)
+    wait_until(lambda: not select(site, ANY_MARKS), 120)
+    expected = sorted(
+        (rule, sensor, *map(format_step, alarm))
+        for rule, delay_steps in DELAY_STEPS.items()
+        for sensor, values in values_by_sensor.items()
+        for alarm in outages.compute_alarms(values, delay_steps)
+    )
+
+    def list_alarms():
+        rows = select(site, STATES_OF_ALARMS)
+        return sorted((alarm.split(":")[3], packed.read_sensor(key), *times) for alarm, key, *times in rows)
+
+    with suppress(AssertionError):  # the next line shows the difference
+        wait_until(lambda: list_alarms() == expected, 30)
+    assert list_alarms() == expected
+    messages = {"pending": [], "open": ["page"]}
+    kinds = {alarm: messages.get(end, ["page", "clear"]) for alarm, _, _, end in select(site, STATES_OF_ALARMS)}
+    wait_until(lambda: len(list_pages(pager)) >= sum(map(len, kinds.values())))
+    pages = sorted(list_pages(pager), key=lambda page: page[1])
+    assert pages == [(kind, alarm) for alarm in sorted(kinds) for kind in kinds[alarm]]
+
+
+def test_outages_leave_the_alarms_and_pages_of_readings_on_time(tmp_path, mosquitto, request):
+    rng = random.Random(0)
+    series = {f"s{number}": outages.generate_series(rng, DELAY_STEPS["high"]) for number in range(16)}
+    cases = {
+        (outages.classify(alarm, phase.outage), values[phase.step_count - 1] == packed.LIMIT)
+        for values, phases in series.values()
+        for phase in phases[:2]
+        for alarm in outages.compute_alarms(values[: phase.step_count], DELAY_STEPS["high"])
+    }
+    assert cases.issuperset(product(product([False, True], repeat=2), [False, True]))
+
+    pager = WebhookServer().start()
+    request.addfinalizer(pager.stop)
+    url = f"mqtt://127.0.0.1:{mosquitto.port}/readings"
+    input_ = packed.SHORT_FORM | {"url": url, "batch": 200, "history": "readings"}
+    outputs = {"pager": OUTAGE_PAGER | {"url": pager.url}}
+    with Site(tmp_path, inputs={"a": input_}, alarms=OUTAGE_RULES, outputs=outputs) as site:
+        for number in range(3):
+            messages_by_sensor = [
+                [
+                    [packed.build_reading(sensor, outages.STEP_MINUTES * step, values[step]) for step in steps]
+                    for steps in phases[number].messages
+                ]
+                for sensor, (values, phases) in series.items()
+            ]
+            for turn, messages in enumerate(zip_longest(*messages_by_sensor)):
+                publish_all(mosquitto, filter(None, messages))
+                if 6 < turn < 12:  # so that the rules judge incomplete backlogs
+                    time.sleep(0.3)
+                if turn == 10:
+                    site.restart()
+            values_by_sensor = {name: values[: phases[number].step_count] for name, (values, phases) in series.items()}
+            assert_on_time_state(site, pager, values_by_sensor)
+        assert httpx.get(f"{site.http}/health").json()["alarms"]["of"]["high"]["warning"] == ""

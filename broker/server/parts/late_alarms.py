@@ -1,7 +1,8 @@
 """The job that judges late readings, for the alarm rules that set `late` (`broker/automation/alarms/late/`).
 
 The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
-more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`.
+more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`. Only the page for a running
+stretch does not wait.
 """
 
 from __future__ import annotations
@@ -19,15 +20,16 @@ from typing import Any, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode
 
-from triplewire.broker.automation.alarms.late.marks import Mark, Period
+from triplewire.broker.automation.alarms.late.corrections import find_alarm, is_urgent, plan_ends, plan_stretch
+from triplewire.broker.automation.alarms.late.marks import Mark, Period, StoredAlarm
 from triplewire.broker.automation.alarms.late.rule import LateRule
 from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.automation.alarms.rule import AlarmRule
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import QuadMatcher, Update
-from triplewire.broker.readings.lateness import parse_reading_time
+from triplewire.broker.model import QuadMatcher, Update, UpdateResult
+from triplewire.broker.readings.lateness import compute_horizon, parse_reading_time
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 
@@ -39,7 +41,7 @@ MAX_BACKLOG_PAUSE_S = 900.0
 _POLL_INTERVAL_S = 0.25
 _RETRY_DELAY_S = 10.0
 _REST_TO_SCAN_RATIO = 20
-_FIRST_MARGIN = timedelta(hours=1)
+_MIN_MARGIN = timedelta(minutes=1)
 
 _Result = TypeVar("_Result")
 
@@ -149,24 +151,60 @@ class LateAlarmJob:
         points = await self._read_points(key, period)
         if not any(period.start <= point.time <= period.end for point in points):
             await self._check_history(key, period)
-        covered_periods = await self._read(lambda match_quads: list(late.marks.list_covered_periods(key, match_quads)))
-        waiting_marks: set[Mark] = set()
+        # The points can include late readings whose marks are newer than `marks`.
+        present_marks = await self._read(partial(late.marks.list_marks, only_key=key))
+        alarms = await self._read(partial(late.marks.list_alarms, key))
+        stretches = list(find_stretches(points, timedelta(microseconds=self._rule.delay_ns // 1000)))
+        if updates := list(plan_ends(late, key, alarms, points, present_marks.get(key, ()))):
+            await self._correct_ends(key, marks, stretches, updates)
+        else:
+            await self._correct_stretches(key, marks, stretches, alarms)
+
+    async def _correct_ends(
+        self, key: NamedNode, marks: Sequence[Mark], stretches: Sequence[Stretch], updates: Sequence[str]
+    ) -> None:
+        """Apply the updates that end alarms earlier. All marks stay, because those alarms may have hidden stretches."""
+        # An all-clear must not leave a key without a page while it is unknown whether its next alarm is already due.
+        if stretches and stretches[-1].is_running and not stretches[-1].is_certain:
+            self._due_at[key] = self._compute_due_time(stretches[-1], marks)
+            if self._due_at[key] > time.monotonic():
+                return
+        self._due_at[key] = await self._write_corrections(updates)
+
+    async def _correct_stretches(
+        self, key: NamedNode, marks: Sequence[Mark], stretches: Sequence[Stretch], alarms: Sequence[StoredAlarm]
+    ) -> None:
+        """Give each marked stretch its alarm, and delete the marks that need no further work."""
+        remaining_marks: set[Mark] = set()
         self._due_at[key] = math.inf
-        for stretch in find_stretches(points, timedelta(microseconds=self._rule.delay_ns // 1000)):
-            own_marks = [mark for mark in marks if _touches(mark.period, stretch)]
-            if not own_marks or any(_covers(each, stretch) for each in covered_periods):
+        for stretch in stretches:
+            own_marks = _select_marks(marks, stretch)
+            alarm = find_alarm(alarms, stretch)
+            if not own_marks or not (updates := plan_stretch(self._late, key, alarm, stretch)):
                 continue
-            due_at = max(map(self._seen_at.__getitem__, own_marks)) + MAX_BACKLOG_PAUSE_S
-            if stretch.is_complete or due_at <= time.monotonic():
-                alarm, update = late.write_raise(key, stretch)
-                await self._write(update)
-                await self._write(late.write_clear(key, alarm))
-            else:
-                waiting_marks.update(own_marks)
-                self._due_at[key] = min(self._due_at[key], due_at)
+            due_at = self._compute_due_time(stretch, own_marks)
+            if due_at <= time.monotonic() or is_urgent(alarm, stretch):
+                due_at = await self._write_corrections(updates)
+                if alarm is None and not stretch.is_running:  # the triggers cannot have interfered with a late alarm
+                    continue
+            remaining_marks.update(own_marks)
+            self._due_at[key] = min(self._due_at[key], due_at)
         # This comes last, so that a kill at any earlier point has the key judged again.
-        if finished_marks := set(marks) - waiting_marks:
-            await self._write(late.write_mark_removal(finished_marks))
+        if finished_marks := set(marks) - remaining_marks:
+            await self._write(self._late.write_mark_removal(finished_marks))
+
+    def _compute_due_time(self, stretch: Stretch, marks: Sequence[Mark]) -> float:
+        """Return the monotonic time until which a stretch waits for further late readings."""
+        if stretch.is_complete:
+            return -math.inf
+        seen_times = map(self._seen_at.__getitem__, _select_marks(marks, stretch))
+        return max(seen_times, default=-math.inf) + MAX_BACKLOG_PAUSE_S
+
+    async def _write_corrections(self, updates: Sequence[str]) -> float:
+        """Apply some updates, and return when to judge their key again."""
+        results = [await self._write(update) for update in updates]
+        has_changed = any(result is not None and result.delta for result in results)
+        return time.monotonic() + (0.0 if has_changed else _RETRY_DELAY_S)
 
     async def _check_history(self, key: NamedNode, period: Period) -> None:
         """Report a period without rows if the history lacks its points. A key that the rule does not watch is fine."""
@@ -174,17 +212,22 @@ class LateAlarmJob:
             self._warn(str(key), "the history lacks their points, so check its `query` and `max_age`")
 
     async def _read_points(self, key: NamedNode, period: Period) -> list[JudgedPoint]:
-        """Return the points of a period, and enough of those around it to begin and end with a normal one."""
+        """Return the points of a period, and those around it up to a normal one on each side, or up to the present."""
+        max_margin = self._late.max_lateness
         margin = timedelta()
         while True:
-            query = self._late.write_points_query(key, Period(period.start - margin, period.end + margin))
+            horizon = max(compute_horizon(), period.end)
+            # Only the present can show that a stretch is still running.
+            end = min(period.end + margin, horizon) if margin < max_margin else horizon
+            query = self._late.write_points_query(key, Period(period.start - margin, end))
             points = await asyncio.to_thread(_merge_rows, await self._select(query))
-            if not points or margin >= self._late.max_lateness:
+            if not points or margin == max_margin:
                 return points
-            has_start = any(point.is_normal and point.time <= period.start for point in points)
-            if has_start and any(point.is_normal and point.time >= period.end for point in points):
+            has_start = any(point.is_normal and point.time < period.start for point in points)
+            has_end = end == horizon or any(point.is_normal and point.time > period.end for point in points)
+            if has_start and has_end:
                 return points
-            margin = max(8 * margin, _FIRST_MARGIN)
+            margin = min(max(8 * margin, points[-1].time - points[0].time, _MIN_MARGIN), max_margin)
 
     async def _select(self, sparql: str) -> list[Any]:
         query = replace(self._rule.key_count_query, sparql=sparql)  # which has the rule's dataset
@@ -195,8 +238,8 @@ class LateAlarmJob:
             results.close()
         return await asyncio.to_thread(_parse_rows, tsv)
 
-    async def _write(self, sparql: str) -> None:
-        await self._scheduler.submit(Update(sparql, author=self._rule.path))
+    async def _write(self, sparql: str) -> UpdateResult | None:
+        return await self._scheduler.submit(Update(sparql, author=self._rule.path))
 
     async def _read(self, read: Callable[[QuadMatcher], _Result]) -> _Result:
         def read_with_lock() -> _Result:
@@ -204,6 +247,10 @@ class LateAlarmJob:
                 return read(self._store.match_quads)
 
         return await asyncio.to_thread(read_with_lock)
+
+
+def _select_marks(marks: Sequence[Mark], stretch: Stretch) -> list[Mark]:
+    return [mark for mark in marks if mark.period.overlaps(stretch.points[0].time, stretch.end.time)]
 
 
 def _parse_rows(tsv: bytes) -> list[Any]:
@@ -219,11 +266,3 @@ def _merge_rows(rows: Sequence[Any]) -> list[JudgedPoint]:
     ]
     points.sort(key=lambda point: (point.time, point.is_met, not point.is_normal))
     return list({point.time: point for point in points}.values())
-
-
-def _touches(period: Period, stretch: Stretch) -> bool:
-    return period.start <= stretch.end.time and stretch.first.time <= period.end
-
-
-def _covers(alarm: Period, stretch: Stretch) -> bool:
-    return alarm.start == stretch.start.time or (alarm.start <= stretch.end.time and stretch.start.time < alarm.end)

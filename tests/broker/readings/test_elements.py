@@ -94,6 +94,12 @@ def test_each_element_has_its_own_outcome(before):
     assert plan.outcomes == ["changed", "unchanged", "late", "future", "unmatched", "changed"]
 
 
+@pytest.mark.parametrize(("hours", "outcome"), [(14, "changed"), (25, "future")])
+def test_first_reading_may_be_ahead_by_the_offset_of_any_time_zone(hours, outcome):
+    day = (datetime.now(UTC) + timedelta(hours=hours) - START) / timedelta(days=1)
+    assert plan_readings(create_store(), [("a", day)]).outcomes == [outcome]
+
+
 def test_late_reading_still_adds_its_observation():
     observation = "{time} ; <urn:made> [ <urn:when> {time} ; <urn:result> [ <urn:number> {value} ] ] ; <urn:v> ["
     template = ONE_OPERATION.replace("{time}", f"{observation} <urn:replaceable> {{time}} ]")

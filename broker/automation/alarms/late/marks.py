@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
@@ -16,6 +15,7 @@ from triplewire.broker.model.derived_graphs import SourceGraph
 from triplewire.broker.readings.lateness import Slot, read_time
 from triplewire.broker.values.namespaces import XSD
 
+_NO_END = datetime.max.replace(tzinfo=UTC)
 _XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 
 
@@ -25,12 +25,24 @@ class Period(NamedTuple):
     start: datetime
     end: datetime
 
+    def overlaps(self, start: datetime, end: datetime) -> bool:
+        """Check whether the period has a moment in common with another one."""
+        return self.start <= end and start <= self.end
+
 
 class Mark(NamedTuple):
     """The note that late readings of a key have yet to be judged."""
 
     node: NamedNode
     period: Period
+
+
+class StoredAlarm(NamedTuple):
+    """An alarm, and the period that it covers. That period has no end while the alarm is pending or open."""
+
+    node: NamedNode
+    period: Period
+    is_pending: bool
 
 
 class LateMarks:
@@ -65,38 +77,44 @@ class LateMarks:
             Quad(terms.rule, alarm_terms.STORED_IN, get_graph_iri(self._graph), self._graph),
         ]
 
-    def list_marks(self, match_quads: QuadMatcher) -> dict[NamedNode, list[Mark]]:
-        """Return the stored marks of each key."""
+    def list_marks(self, match_quads: QuadMatcher, only_key: NamedNode | None = None) -> dict[NamedNode, list[Mark]]:
+        """Return the stored marks of each key, or of just one."""
         terms = self._terms
         marks: dict[NamedNode, list[Mark]] = {}
-        for node, _, key, _ in list(match_quads(None, terms.late_for, None, self._graph)):
+        for node, _, key, _ in list(match_quads(None, terms.late_for, only_key, self._graph)):
             start = self._read_time(node, terms.late_from, match_quads)
             end = self._read_time(node, terms.late_until, match_quads)
             if start and end and isinstance(key, NamedNode) and self._is_own_node(node):
                 marks.setdefault(key, []).append(Mark(node, Period(start, end)))
         return marks
 
-    def list_covered_periods(self, key: NamedNode, match_quads: QuadMatcher) -> Iterator[Period]:
-        """Yield the period of each alarm that the rule has stored for a key."""
-        for alarm in self._list_alarms(key, match_quads):
-            if (since := self._read_time(alarm, alarm_terms.SINCE, match_quads)) is None:
-                continue
-            if any(match_quads(alarm, self._terms.open_for, None, self._graph)):
-                yield Period(since, datetime.max.replace(tzinfo=since.tzinfo))
-            else:
-                yield Period(since, self._read_time(alarm, alarm_terms.ENDED_AT, match_quads) or since)
+    def list_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[StoredAlarm]:
+        """Return the alarms that the rule has stored for a key, also a pending one, in the order of their starts."""
+        terms = self._terms
+        alarms = []
+        for node in self._list_nodes(alarm_terms.ABOUT, key, match_quads):
+            if since := self._read_time(node, alarm_terms.SINCE, match_quads):
+                end = _NO_END
+                if not any(match_quads(node, terms.open_for, None, self._graph)):
+                    end = self._read_time(node, alarm_terms.ENDED_AT, match_quads) or since
+                alarms.append(StoredAlarm(node, Period(since, end), is_pending=False))
+        for node in self._list_nodes(terms.pending_for, key, match_quads):
+            if since := self._read_time(node, terms.pending_since, match_quads):
+                period = Period(since, _NO_END)
+                alarms.append(StoredAlarm(node, period, is_pending=True))
+        return sorted(alarms, key=lambda alarm: alarm.period)
 
     def list_uncleared_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[NamedNode]:
         """Return the late alarms of a key that were stored, but not yet cleared."""
         return [
             alarm
-            for alarm in self._list_alarms(key, match_quads)
+            for alarm in self._list_nodes(alarm_terms.ABOUT, key, match_quads)
             if any(match_quads(alarm, alarm_terms.LATE, None, self._graph))
             and not any(match_quads(alarm, alarm_terms.CLEARED_AT, None, self._graph))
         ]
 
-    def _list_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[Any]:
-        nodes = [quad.subject for quad in match_quads(None, alarm_terms.ABOUT, key, self._graph)]
+    def _list_nodes(self, property_: NamedNode, key: NamedNode, match_quads: QuadMatcher) -> list[Any]:
+        nodes = [quad.subject for quad in match_quads(None, property_, key, self._graph)]
         return list(filter(self._is_own_node, nodes))
 
     def _is_own_node(self, node: object) -> bool:

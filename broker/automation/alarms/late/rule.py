@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Collection, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from pyoxigraph import Literal, NamedNode
 
@@ -16,11 +16,12 @@ from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import alarm_terms
 from triplewire.broker.model.alarm_terms import RuleTerms
 from triplewire.broker.model.derived_graphs import SourceGraph
+from triplewire.broker.readings.lateness import compute_horizon
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.namespaces import HISTORY
 
-from .marks import LateMarks, Mark, Period, build_time_literal
+from .marks import LateMarks, Mark, Period, StoredAlarm, build_time_literal
 from .stretches import Stretch
 
 _EARLIER_POINT_COUNT = 10  # these show the state before a period, and how often the sensor reports
@@ -87,33 +88,77 @@ class LateRule:
         pairs = " ; ".join(f"<{HISTORY}{name}> {term}" for name, term in properties.items())
         return f"{{ SERVICE <{HISTORY}{history_name}> {{ [] {pairs} }} }}"
 
-    def write_raise(self, key: NamedNode, stretch: Stretch) -> tuple[NamedNode, str]:
-        """Return a new alarm, and the update that stores it as an open one, so that outputs send its page."""
+    def write_late_alarm(self, key: NamedNode, stretch: Stretch) -> list[str]:
+        """Return the updates that store an ended stretch. Its alarm is open at first, so that outputs send its page."""
         alarm = NamedNode(f"{self._terms.alarm_prefix}{alarm_terms.LATE_ALARM_START}{uuid.uuid4()}")
+        state = f"{alarm} {alarm_terms.LATE} true ; {alarm_terms.ENDED_AT} {build_time_literal(stretch.end.time)}"
+        triples = self._in_graph(f"{self._format_alarm(alarm, key, stretch)} . {state}")
+        return [f"INSERT {{ {triples} }} WHERE {{ BIND(NOW() AS ?now) }}", self.write_clear(key, alarm)]
+
+    def write_open_alarm(self, key: NamedNode, stretch: Stretch) -> str:
+        """Return the update that opens an ordinary alarm for a running stretch, unless the triggers have got ahead."""
+        terms = self._terms
+        alarm = NamedNode(f"{terms.alarm_prefix}{uuid.uuid4()}")
+        # The alarm would cover any readings that have arrived since the points were read, so those get a mark.
+        mark = self.marks.build_mark(key, Period(stretch.end.time, compute_horizon()))
+        state = [f"{alarm} {terms.open_for} {key}", *(str(quad.triple) for quad in mark)]
+        triples = self._in_graph(" . ".join([self._format_alarm(alarm, key, stretch), *state]))
+        pending = self._in_graph(f"[] {terms.pending_for} {key}")
+        raised = self._in_graph(
+            f"[] {alarm_terms.ABOUT} {key} ; {alarm_terms.RULE} {terms.rule} ; {alarm_terms.SINCE} ?since"
+        )
+        return f"""INSERT {{ {triples} }} WHERE {{
+            BIND(NOW() AS ?now)
+            FILTER NOT EXISTS {{ {pending} }}
+            FILTER NOT EXISTS {{ {raised} FILTER(?since >= {build_time_literal(stretch.start.time)}) }} }}"""
+
+    def _format_alarm(self, alarm: NamedNode, key: NamedNode, stretch: Stretch) -> str:
         objects_by_property = {
             alarm_terms.RULE: self._terms.rule,
             alarm_terms.ABOUT: key,
             alarm_terms.SINCE: build_time_literal(stretch.start.time),
-            alarm_terms.ENDED_AT: build_time_literal(stretch.end.time),
+            alarm_terms.RAISED_AT: "?now",
             alarm_terms.VALUE: stretch.start.value,
             alarm_terms.UNIT: stretch.start.unit,
-            alarm_terms.LATE: Literal(value=True),
         }
         pairs = " ; ".join(f"{name} {term}" for name, term in objects_by_property.items() if term is not None)
-        triples = f"{alarm} a {alarm_terms.ALARM} ; {pairs} . {key} {alarm_terms.OPEN_ALARM} {alarm}"
-        return alarm, f"INSERT DATA {{ {format_in_graph(self._graph, triples)} }}"
+        return f"{alarm} a {alarm_terms.ALARM} ; {pairs} . {key} {alarm_terms.OPEN_ALARM} {alarm}"
+
+    def write_start(self, alarm: StoredAlarm, time: datetime) -> str:
+        """Return the update that moves the start of an alarm. It changes nothing if that alarm is no longer pending."""
+        property_ = self._terms.pending_since if alarm.is_pending else alarm_terms.SINCE
+        old = f"{alarm.node} {property_} ?since"
+        new = f"{alarm.node} {property_} {build_time_literal(time)}"
+        if alarm.is_pending and time > alarm.period.start:  # the timer belongs to the run that was interrupted
+            old += f" ; {self._terms.noticed_at} ?noticedAt"
+            new += f" ; {self._terms.noticed_at} ?now"
+        old = self._in_graph(old)
+        return f"DELETE {{ {old} }} INSERT {{ {self._in_graph(new)} }} WHERE {{ {old} BIND(NOW() AS ?now) }}"
+
+    def write_end(self, key: NamedNode, alarm: NamedNode, time: datetime) -> str:
+        """Return the update that sets the end of an alarm, and clears it if it is open."""
+        old = self._in_graph(f"{alarm} {alarm_terms.ENDED_AT} ?end")
+        new = self._in_graph(f"{alarm} {alarm_terms.ENDED_AT} {build_time_literal(time)}")
+        where = f"{self._in_graph(f'{alarm} a {alarm_terms.ALARM}')} OPTIONAL {{ {old} }}"
+        return f"DELETE {{ {old} }} INSERT {{ {new} }} WHERE {{ {where} }} ; {self.write_clear(key, alarm)}"
 
     def write_clear(self, key: NamedNode, alarm: NamedNode) -> str:
-        """Return the update that clears a late alarm."""
-        link = format_in_graph(self._graph, f"{key} {alarm_terms.OPEN_ALARM} {alarm}")
-        cleared = format_in_graph(self._graph, f"{alarm} {alarm_terms.CLEARED_AT} ?now")
-        return f"DELETE {{ {link} }} INSERT {{ {cleared} }} WHERE {{ BIND(NOW() AS ?now) }}"
+        """Return the update that clears an alarm, unless it is cleared already."""
+        links = self._in_graph(f"{key} {alarm_terms.OPEN_ALARM} {alarm} . {alarm} {self._terms.open_for} {key}")
+        cleared = self._in_graph(f"{alarm} {alarm_terms.CLEARED_AT} ?now")
+        return f"""DELETE {{ {links} }} INSERT {{ {cleared} }} WHERE {{
+            {self._in_graph(f"{alarm} a {alarm_terms.ALARM}")}
+            FILTER NOT EXISTS {{ {self._in_graph(f"{alarm} {alarm_terms.CLEARED_AT} []")} }}
+            BIND(NOW() AS ?now) }}"""
 
     def write_mark_removal(self, marks: Collection[Mark]) -> str:
         """Return the update that deletes some marks."""
-        triples = format_in_graph(self._graph, "?mark ?property ?value")
+        triples = self._in_graph("?mark ?property ?value")
         nodes = " ".join(str(mark.node) for mark in marks)
         return f"DELETE {{ {triples} }} WHERE {{ VALUES ?mark {{ {nodes} }} {triples} }}"
+
+    def _in_graph(self, triples: str) -> str:
+        return format_in_graph(self._graph, triples)
 
 
 def _describe_range(period: Period) -> dict[str, Literal]:

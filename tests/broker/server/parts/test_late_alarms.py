@@ -10,7 +10,7 @@ from support.reloading import write_settings
 from support.running import RunningBroker
 from support.waiting import wait_until
 
-from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.rule import AlarmRule, load_alarm_rule
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.short_form import add_input_histories, add_input_prefixes
 from triplewire.broker.errors import InvalidSetting
@@ -52,6 +52,12 @@ class Site:
         wait_until(lambda: not self.select("SELECT * { GRAPH ?g { ?mark <urn:triplewire:alarms:judged#lateFor> [] } }"))
         return self.select(LATE_ALARMS)
 
+    def list_periods(self, sensor):
+        """Return the start and the end of each alarm that the rule `judged` has for a sensor."""
+        pattern = f"?a tw:about sensor:{sensor} ; tw:since ?since OPTIONAL {{ ?a tw:clearedAt [] ; tw:endedAt ?end }}"
+        columns = "(SUBSTR(STR(?since), 12, 5) AS ?from) (SUBSTR(STR(?end), 12, 5) AS ?to)"
+        return sorted(self.select(f"SELECT {columns} {{ GRAPH <urn:alarms> {{ {pattern} }} }}"))
+
     def list_warned_rules(self):
         rules = httpx.get(f"{self._url}/health", timeout=60).json()["alarms"]["of"]
         return [name for name, fields in rules.items() if "late readings" in fields.get("warning", "")]
@@ -88,12 +94,41 @@ def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
     assert site.list_warned_rules() == ["judged", "plain", "area"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
+def test_gap_in_a_backlog_delays_an_all_clear_but_not_a_page(site):
+    before = dict.fromkeys(range(0, 30, 5), 4)
+    site.post("reopened", before | {30: 9, 35: 9, 40: 9, 100: 9})
+    site.post("reopened", {45: 4, 50: 9})
+    site.post("uncertain", before | {100: 7})
+    site.post("uncertain", {50: 9})
+    site.post("small_buffer", before | {100: 7})
+    site.post("small_buffer", {80: 9, 85: 9, 90: 9, 95: 7})
+    wait_until(lambda: site.list_periods("small_buffer") == ["01:20,"])
+    site.post("small_buffer", {75: 9})
+    site.post("small_buffer", dict.fromkeys(range(30, 75, 5), 4))
+    wait_until(lambda: site.list_periods("small_buffer") == ["01:15,"])
+    assert (site.list_periods("reopened"), site.list_periods("uncertain")) == (["00:30,"], [])
+
+    site.post("reopened", {55: 9, 60: 9})
+    wait_until(lambda: site.list_periods("reopened") == ["00:30,00:45", "00:50,"])
+
+
+def build_config(rule, input_):
+    settings = {"inputs": {"a": INPUT | input_}, "alarms": {"a": RULES["judged"] | rule}}
+    return add_input_histories(build_section(Config, add_input_prefixes(settings)))
+
+
+def test_rule_follows_a_renamed_history():
+    rules = [load_alarm_rule("a", build_config({}, {"history": name})) for name in ("old", "new")]
+    assert [rule.late.source[0] for rule in rules] == ["old", "new"]
+
+
 @pytest.mark.parametrize(
     ("rule", "input_"),
     [({}, {"history": ""}), ({"time": ""}, {}), ({"late": "40d"}, {}), ({"late": "soon"}, {})],
 )
 def test_setting_that_cannot_work_is_refused(rule, input_):
-    settings = {"inputs": {"a": INPUT | input_}, "alarms": {"a": RULES["judged"] | rule}}
-    config = add_input_histories(build_section(Config, add_input_prefixes(settings)))
+    config = build_config(rule, input_)
     with pytest.raises(InvalidSetting, match=r"alarms\.a\.late"):
         AlarmRule("a", config)

@@ -40,3 +40,18 @@ def test_complete_stretch_stays_the_same_when_a_missing_piece_arrives(delay):
         for end in range(start + 1, len(readings), 3):
             stretches = judge(readings[:start] + readings[end:], delay)
             assert {(stretch.start, stretch.end) for stretch in stretches if stretch.is_complete} <= final
+
+
+@pytest.mark.parametrize(
+    ("values_by_minute", "has_lasted", "is_certain"),
+    [
+        ({20: 9, 25: 9}, False, False),
+        ({20: 9, 25: 9, 30: 7}, True, True),
+        ({20: 9, 60: 9}, True, False),
+        ({50: 9, 55: 9, 60: 9}, True, True),
+    ],
+)
+def test_running_stretch_is_certain_if_it_has_lasted_without_a_gap(values_by_minute, has_lasted, is_certain):
+    values = dict.fromkeys(range(0, 20, 5), 4) | values_by_minute
+    (stretch,) = judge([packed.build_reading("a", *item) for item in values.items()])
+    assert (stretch.is_running, stretch.has_lasted, stretch.is_certain) == (True, has_lasted, is_certain)
