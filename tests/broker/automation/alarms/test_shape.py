@@ -156,6 +156,7 @@ GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?ti
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("query", "is_warned"),
     [

@@ -94,7 +94,6 @@ def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
     assert site.list_warned_rules() == ["judged", "plain", "area"]
 
 
-@pytest.mark.slow
 @pytest.mark.promise
 def test_gap_in_a_backlog_delays_an_all_clear_but_not_a_page(site):
     before = dict.fromkeys(range(0, 30, 5), 4)
@@ -119,6 +118,7 @@ def build_config(rule, input_):
     return add_input_histories(build_section(Config, add_input_prefixes(settings)))
 
 
+@pytest.mark.promise
 def test_rule_follows_a_renamed_history():
     rules = [load_alarm_rule("a", build_config({}, {"history": name})) for name in ("old", "new")]
     assert [rule.late.source[0] for rule in rules] == ["old", "new"]
