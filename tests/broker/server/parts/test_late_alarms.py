@@ -113,6 +113,13 @@ def test_gap_in_a_backlog_delays_an_all_clear_but_not_a_page(site):
     wait_until(lambda: site.list_periods("reopened") == ["00:30,00:45", "00:50,"])
 
 
+@pytest.mark.promise
+def test_late_normal_reading_divides_an_open_alarm(site):
+    site.post("divided", dict.fromkeys(range(0, 30, 5), 4) | dict.fromkeys([30, 35, 40, 50, 55, 60], 9))
+    site.post("divided", {45: 4})
+    wait_until(lambda: site.list_periods("divided") == ["00:30,00:45", "00:50,"])
+
+
 def build_config(rule, input_):
     settings = {"inputs": {"a": INPUT | input_}, "alarms": {"a": RULES["judged"] | rule}}
     return add_input_histories(build_section(Config, add_input_prefixes(settings)))
