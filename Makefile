@@ -42,7 +42,7 @@ test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/1
 OLDEST = build/oldest
 AGENT_TESTS = tests/clients/mcp tests/clients/commands/test_mcp.py tests/gates/history/test_restarts.py
 PRINT_BOUNDS = PYTHONPATH=tests $(BIN)/python -P -m support.lower_bounds
-INSTALL_BOUNDS = $(BIN)/pip install --quiet --disable-pip-version-check --no-warn-conflicts -r $(OLDEST)/bounds.txt
+INSTALL_BOUNDS = $(BIN)/pip install -qq --disable-pip-version-check --no-warn-conflicts -r $(OLDEST)/bounds.txt
 test-lower-bounds: BIN = $(OLDEST)/bin
 test-lower-bounds: typing-links  ## the quick tests on the oldest supported Python and dependencies
 	rm -rf $(OLDEST)
