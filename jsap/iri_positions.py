@@ -16,7 +16,6 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import Token
 from triplewire.broker.values.graph_names import find_prefix, is_absolute_iri
 
-from .prologue import used_prefixes
 from .terms import ForcedBinding, expand_iri
 from .values import Iri, Text, convert_rdflib_or_numpy_value
 from .variable_scan import VariableRole, VariableScanResult, scan_variables
@@ -25,6 +24,7 @@ _KEYWORDS_BEFORE_IRI = (
     *("GRAPH", "FROM", "NAMED", "WITH", "USING", "SERVICE"),
     *("LOAD", "ADD", "COPY", "MOVE", "TO", "SILENT"),
 )
+_SCHEMES_LIKE_PREFIXES = frozenset({"did", "mailto", "tag", "tel"})
 _BRACKETS_OF_TRIPLES = frozenset({"{", "[", "<<", "<<(", "{|"})
 _CLOSING_BRACKETS = frozenset({"}", "]", ">>", ")>>", "|}", ")"})
 _TERM_KINDS = frozenset({"variable", "iri", "pname", "bnode", "string", "number"})
@@ -36,6 +36,7 @@ _PATH_SYMBOLS = _SYMBOLS_BEFORE_PATH_STEP | _PATH_MODIFIERS | {")"}
 
 class _Position(Enum):
     IRI = auto()  # no literal can match here
+    NESTED_IRI = auto()  # the same in a group such as OPTIONAL, which the rest of the pattern can do without
     OBJECT = auto()  # also the start of an inverse path
     OTHER = auto()
 
@@ -49,11 +50,11 @@ def convert_strings_to_iris(
     """Return `values` with an `Iri` for each plain string whose variable stands where a literal could never match.
 
     A variable has one value, so the string becomes an IRI in the variable's other positions too. A variable that is
-    declared with a datatype, a language or another type than a literal keeps its value.
+    declared with a datatype, a language or another type than a literal keeps its value. So does ?v in
+    `?s ?p ?v OPTIONAL { ?v rdfs:label ?label }`, which has results for a literal.
 
     Raises:
-        ProfileError: Such a string is no IRI. If its variable is also an object, the string stays a literal instead,
-            because `?s ?p ?v OPTIONAL { ?v rdfs:label ?label }` has results for a literal.
+        ProfileError: Such a string is no IRI. If its variable is also an object, the string stays a literal instead.
     """
     converted = dict(values)
     for name, value in values.items():
@@ -61,36 +62,37 @@ def convert_strings_to_iris(
         if binding is None or binding.type not in {"literal", "typed-literal"} or binding.datatype or binding.language:
             continue
         positions = _find_positions(sparql).get(name, set())
-        if _Position.IRI not in positions:
+        is_object = _Position.OBJECT in positions
+        if _Position.IRI not in positions and (is_object or _Position.NESTED_IRI not in positions):
             continue
         try:
-            converted[name] = _convert_value(value, sparql, namespaces, may_be_literal=_Position.OBJECT in positions)
+            converted[name] = _convert_value(value, namespaces, may_be_literal=is_object)
         except ValueError as error:
             raise ProfileError(name, f"?{name} stands where only an IRI can match, but {error}") from error
     return converted
 
 
-def _convert_value(value: object, sparql: str, namespaces: Mapping[str, str], *, may_be_literal: bool) -> object:
+def _convert_value(value: object, namespaces: Mapping[str, str], *, may_be_literal: bool) -> object:
     if isinstance(value, list | tuple | set | frozenset):
-        items = [_convert_value(item, sparql, namespaces, may_be_literal=may_be_literal) for item in value]
+        items = [_convert_value(item, namespaces, may_be_literal=may_be_literal) for item in value]
         return items if isinstance(value, list | tuple) else set(items)
     text = convert_rdflib_or_numpy_value(value) if isinstance(value, str) else None
     if not isinstance(text, str) or isinstance(text, Iri | Text):
         return value
     try:
-        return _parse_iri(text, sparql, namespaces)
+        return _parse_iri(text, namespaces)
     except ValueError:
         if may_be_literal:
             return value
         raise
 
 
-def _parse_iri(text: str, sparql: str, namespaces: Mapping[str, str]) -> Iri:
+def _parse_iri(text: str, namespaces: Mapping[str, str]) -> Iri:
     """Convert an absolute IRI, or a name with a prefix from `namespaces`. Raise ValueError for any other text."""
     prefix = find_prefix(text)
-    # `ex:hall` is also a valid IRI, but not the one that the caller means if the SPARQL text has that prefix.
-    if prefix is not None and prefix not in namespaces and prefix in used_prefixes(sparql):
-        raise ValueError(f"{text!r:.200} has a prefix that no profile declares; pass the full IRI")
+    # `ex:hall` is also a valid IRI, but the caller most likely means a prefix that only the broker knows.
+    if prefix is not None and prefix not in namespaces and prefix not in _SCHEMES_LIKE_PREFIXES:
+        raise ValueError(f"{text!r:.200} has a prefix that no profile declares; pass the full IRI, or an `Iri`")
     iri = expand_iri(text, namespaces)
     if not is_absolute_iri(iri):
         raise ValueError(f"{text!r:.200} is not an absolute IRI")
@@ -104,15 +106,19 @@ def _find_positions(sparql: str) -> dict[str, set[_Position]]:
     term_indexes = {use.token_index for use in scan.variable_uses if use.role is VariableRole.ORDINARY_TERM}
     positions: dict[str, set[_Position]] = {}
     brackets: list[str] = []
+    are_nested: list[bool] = []  # for each bracket
     is_after_describe = False
     for index, token in enumerate(scan.tokens):
         if token.text in _BRACKETS_OF_TRIPLES or token.text == "(":
+            are_nested.append(token.text == "{" and bool(brackets) and not scan.has_keyword_at(index - 2, "GRAPH"))
             brackets.append(token.text)
         elif token.text in _CLOSING_BRACKETS:
-            del brackets[-1:]
+            del brackets[-1:], are_nested[-1:]
         elif index in term_indexes:
             is_in_triple = bool(brackets) and brackets[-1] != "("
             position = _Position.IRI if is_after_describe else _classify(scan, index, is_in_triple=is_in_triple)
+            if position is _Position.IRI and any(are_nested):
+                position = _Position.NESTED_IRI
             positions.setdefault(token.text[1:], set()).add(position)
         if token.kind not in _TERM_KINDS:
             is_after_describe = token.is_keyword("DESCRIBE")

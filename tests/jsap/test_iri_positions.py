@@ -67,11 +67,19 @@ def test_string_stays_a_literal_at_each_end_of_a_path_at_which_oxigraph_matches_
 
 
 def test_variable_that_is_subject_and_object_takes_an_iri_or_else_a_literal():
-    sparql = "SELECT * { ?s ?p ?v OPTIONAL { ?v :label ?label } }"
+    sparql = "INSERT { ?s :has ?v GRAPH :g { ?v :label ?label } } WHERE { ?s :label ?label }"
     assert list(map(type, convert(sparql, ["urn:a", "Trees"]))) == [Iri, str]
 
 
-@pytest.mark.parametrize("text", ["", "hall", "/hall", "urn:a b", "urn:a> ?p ?o . <urn:b", "_:b", "UNDEF", "own:hall"])
+@pytest.mark.parametrize("rest", ["OPTIONAL { ?v :p ?o }", "FILTER NOT EXISTS { ?v :p ?o }", "{ ?v :p ?o } UNION {}"])
+def test_object_stays_a_literal_if_the_pattern_can_match_without_it_as_a_subject(rest):
+    assert type(convert(f"SELECT * {{ ?s ?p ?v {rest} }}", "https://example.org/")) is str
+    assert type(convert(f"SELECT * {{ ?s ?p ?o {rest} }}", "https://example.org/")) is Iri
+
+
+@pytest.mark.parametrize(
+    "text", ["", "hall", "/hall", "urn:a b", "urn:a> ?p ?o . <urn:b", "_:b", "UNDEF", "own:hall", "site:hall"]
+)
 def test_string_that_is_no_iri_is_refused(text):
     with pytest.raises(ProfileError) as raised:
         convert("SELECT ?v { ?v own:p ?o FILTER(?o != ?v) }", ["urn:a", text])
