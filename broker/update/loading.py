@@ -11,7 +11,7 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.outbound.documents import DocumentDownloader, DownloadFailed
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
-from triplewire.broker.wire.encodings import transcode_document
+from triplewire.broker.wire.encodings import apply_charset, transcode_document
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON, is_plain_json
@@ -30,7 +30,8 @@ def load_document(url: str, limits: LimitsConfig, context_hosts: Iterable[str] =
     try:
         download = downloader.download(url, _ACCEPT_HEADER)
         format_ = rdf_format(download.content_type, url.rpartition(".")[2].partition("?")[0])
-        data = downloader.inline_contexts(transcode_document(download.data, format_), format_, url)
+        data = transcode_document(apply_charset(download.data, download.content_type), format_)
+        data = downloader.inline_contexts(data, format_, url)
         check_rdf_nesting_depth(data, format_, limits.nesting)
         quads = list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
     except DownloadFailed as error:

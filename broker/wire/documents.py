@@ -18,7 +18,7 @@ from triplewire.broker.sparql.long_texts import join_in_chunks
 
 from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers
-from .encodings import transcode_document
+from .encodings import apply_charset, transcode_document
 from .media import bare_media_type, media_type_parameter, rdf_format
 from .parse_errors import describe_parse_error
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
@@ -45,12 +45,13 @@ def extract_rdf_documents(body: bytes, content_type: str | None) -> list[RdfDocu
         RequestTooLarge: The form has too many parts.
     """
     if bare_media_type(content_type) != "multipart/form-data":
-        return [RdfDocument(body, rdf_format(content_type))]
+        return [RdfDocument(apply_charset(body, content_type), rdf_format(content_type))]
     documents = []
     for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary")):
         file_name = media_type_parameter(headers.get("content-disposition"), "filename") or ""
         format_ = rdf_format(headers.get("content-type"), file_name)
-        documents.append(RdfDocument(_decode_transfer_encoding(data, headers), format_))
+        content = apply_charset(_decode_transfer_encoding(data, headers), headers.get("content-type"))
+        documents.append(RdfDocument(content, format_))
     return documents
 
 

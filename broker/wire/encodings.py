@@ -9,6 +9,8 @@ from pyoxigraph import RdfFormat
 
 from triplewire.broker.runtime.text_files import detect_encoding, transcode_to_utf8
 
+from .media import media_type_parameter
+
 _XML_DECLARATION = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
 
 
@@ -21,6 +23,12 @@ def transcode_document(data: bytes, format_: RdfFormat) -> bytes:
         return data  # The parser will report the unknown encoding.
     data = data[bom_length:]
     return declare_utf_8(data if encoding == "utf-8" else data.decode(encoding).encode())
+
+
+def apply_charset(data: bytes, content_type: str | None) -> bytes:
+    """Return XML with the declaration of UTF-8 if its media type says so, because that has priority (RFC 7303, 3.2)."""
+    charset = media_type_parameter(content_type, "charset") or ""
+    return declare_utf_8(data) if charset.lower() == "utf-8" else data
 
 
 def detect_declared_encoding(head: bytes) -> tuple[str | None, int]:

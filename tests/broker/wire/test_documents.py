@@ -230,3 +230,13 @@ def test_conversion_to_ntriples_preserves_blank_nodes_datatypes_and_triple_terms
     assert isinstance(triple.subject, BlankNode)
     assert triple.object.subject == NamedNode("http://x/s")
     assert triple.object.object == Literal(1)
+
+
+@pytest.mark.parametrize(("parameter", "encoding"), [("", "latin-1"), ("; charset=UTF-8", "utf-8")])
+def test_charset_utf_8_overrides_the_declaration_of_xml(parameter, encoding):
+    text = (
+        '<?xml version="1.0" encoding="ISO-8859-1"?><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
+        '<rdf:Description rdf:about="urn:a" rdf:value="Küche"/></rdf:RDF>'
+    )
+    documents = extract_rdf_documents(text.encode(encoding), f"application/rdf+xml{parameter}")
+    assert "Küche" in to_ntriples(documents, BASE, NESTING)
