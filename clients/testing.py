@@ -71,9 +71,9 @@ def embedded_broker(config: str | Path | None = None, **settings: object) -> Ite
     """Run an empty broker for the duration of a `with` block.
 
     Args:
-        config: The application's settings file. The broker ignores what would reach the real site: addresses,
-            directories, remote stores, replication, `security.enabled`, and the inputs, outputs and mirrors that have
-            a `url`. Its data is in a temporary directory.
+        config: The application's settings file. The broker ignores what belongs to the real site: addresses,
+            URL paths, directories, remote stores, replication, `security.enabled`, the secrets of posts, and the
+            inputs, outputs and mirrors that have a `url`. Its data is in a temporary directory.
         **settings: Settings that override all of that, with `__` in place of the dot, such as `limits__update_s=1` or
             `outputs__pager__url=mock_url`.
 
@@ -124,6 +124,9 @@ def _load_isolated_config(path: Path, settings: dict[str, object]) -> Config:
         overrides |= {f"{section}__{key}": getattr(defaults, key, None) for key in tables.get(section, ())}
     for section in ("inputs", "outputs"):
         overrides |= {f"{section}__{name}__directory": "" for name in tables.get(section, ())}
+    for name, input_ in tables.get("inputs", {}).items():
+        if isinstance(input_, dict) and input_.get("receive"):
+            overrides[f"inputs__{name}__secret"] = ""
     for name, stream in tables.get("streams", {}).items():
         overrides[f"streams__{name}__overlay"] = False
         if isinstance(stream, dict) and stream.get("kind") == "relay":

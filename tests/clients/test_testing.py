@@ -80,7 +80,7 @@ sparql.prefixes = {{own = "urn:own:"}}
 validation = {{shapes = ["shapes.ttl"], refuse = true}}
 updates.add = {{update = "INSERT DATA {{ ?d own:n ?n }}", types = {{d = "iri", n = "xsd:integer"}}}}
 history.numbers = {{query = "SELECT * {{ ?d own:n ?n }}", key = "d", value = "n"}}
-inputs.posts = {{receive = true, sensor = "id", values = ["t"], directory = "{folder}/posts"}}
+inputs.posts = {{receive = true, sensor = "id", values = ["t"], secret = "absent.txt", directory = "{folder}/posts"}}
 inputs.feed = {{url = "{url}/feed", sensor = "id", values = ["h"]}}
 outputs.pager = {{url = "{url}/pager", query = "SELECT * {{ ?d own:n ?n }}", secret = "absent.txt"}}
 outputs.log = {{url = "{url}/log", query = "SELECT * {{ ?d own:n ?n }}", directory = "{folder}/log"}}
