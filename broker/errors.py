@@ -47,7 +47,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           DirectoryInUse                   another process has locked the data directory
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
-            EndpointDown                   it accepts no connection
+            EndpointDown                   it has not evaluated the request
           EndpointRefusedUpdate            it takes other updates
         SubscriptionEvaluationFailed  500
       CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
@@ -412,7 +412,7 @@ class EndpointUnavailable(EndpointError):
 
 
 class EndpointDown(EndpointUnavailable):
-    """The remote SPARQL endpoint accepts no connection, so it has not seen the request."""
+    """The remote SPARQL endpoint accepts no connection or refuses at once, so it has not evaluated the request."""
 
 
 class EndpointRefusedUpdate(EndpointError):

@@ -38,6 +38,7 @@ _AVAILABILITY_PROBE_INTERVAL_S = 1.0  # between probes of an unavailable endpoin
 _MAX_RETRY_WINDOW_S = 5.0
 # Virtuoso never answers a query that is posted as application/sparql-query.
 _HTTP_METHOD_PROBE_TIMEOUT_S = 5.0
+_MAX_REFUSAL_DURATION_S = 1.0
 _TEMPORARY_ERROR_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
 # Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
 _TRANSACTION_CONFLICT_REGEX = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
@@ -242,7 +243,10 @@ class EndpointConnection:
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
         if response.status_code not in _TEMPORARY_ERROR_STATUS_CODES:
             raise EndpointError(failure, endpoint_status=response.status_code)
-        temporary_error = EndpointUnavailable(
+        # Stores also answer a query that times out with 503, but not at once.
+        is_down = response.status_code in {429, 502, 503} and response.elapsed.total_seconds() < _MAX_REFUSAL_DURATION_S
+        error_class = EndpointDown if is_down else EndpointUnavailable
+        temporary_error = error_class(
             failure,
             is_reachable=True,
             retry_after_s=_parse_retry_delay(response, body),

@@ -13,6 +13,7 @@ from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.stub_endpoint import StubEndpoint
 from support.subscriber import bag, fold, values
+from support.waiting import wait_until
 
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 EVENTS = {"Accept": "text/event-stream"}
@@ -314,13 +315,17 @@ def test_event_source_repeats_a_request_that_has_only_waited_too_long(broker_wit
     assert subscribe_as_event_source(broker_with("scheduler.timeout_s=1e-9")).text.startswith("retry:")
 
 
-def test_event_source_repeats_a_query_only_if_the_remote_store_has_not_seen_it(broker_with):
+@pytest.mark.slow
+@pytest.mark.promise
+def test_event_source_repeats_a_query_only_if_the_remote_store_is_down(broker_with):
     endpoint = StubEndpoint()
     try:
-        broker = broker_with(f"store.query_endpoint={endpoint.url}", f"store.update_endpoint={endpoint.url}")
-        healthy = endpoint.answer
-        endpoint.answer = lambda body: (503, "text/plain", "Query timed out") if "SELECT" in body else healthy
+        urls = [f"store.{kind}_endpoint={endpoint.url}" for kind in ("query", "update")]
+        broker = broker_with(*urls)
+        endpoint.answer = (504, "text/plain", "Gateway Timeout")
         assert subscribe_as_event_source(broker).status_code == 502
+        endpoint.answer = (503, "text/plain", "Starting")
+        wait_until(lambda: subscribe_as_event_source(broker).text.startswith("retry:"))
     finally:
         endpoint.close()
     assert subscribe_as_event_source(broker).text.startswith("retry:")
