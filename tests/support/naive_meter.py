@@ -9,8 +9,6 @@ The first case that fits a fall of the meter applies:
   need only return *promptly*.
 - Falls by at most 10%, or below zero: a correction, which counts as negative.
 - Falls to more than 50 *usual rises*: a reset, because a used meter was installed. The step counts as nothing.
-- Falls by at most half, to more than twice the largest nearby rise, without `restarts=true`: the same, because the
-  meter has returned to a saved total. That rise is scaled like a usual one.
 - Falls otherwise: a reset. The step counts as a rise from zero.
 
 The terms mean:
@@ -96,8 +94,7 @@ class NaiveMeter:
         if end and self._is_dropout(fall, end):
             return self.runs[end].first, self.runs[end].number - level, 0
         if 0 <= run.number < 0.9 * level:
-            is_saved = not self.restarts and run.number >= level / 2 and self._exceeds(run.number, 2, fall, fall, max)
-            return run.first, 0 if is_saved or self._exceeds(run.number, 50, fall, fall) else run.number, 1
+            return run.first, 0 if self._exceeds(run.number, 50, fall, fall) else run.number, 1
         return run.first, run.number - level, 0
 
     def _is_dropout(self, fall, end):
@@ -152,10 +149,10 @@ class NaiveMeter:
         sag_count = sum(0.05 * depth < earlier - later < later for earlier, later in pairwise(numbers))
         return sag_count >= 2 and 4 * sag_count >= sum(earlier < later for earlier, later in pairwise(numbers))
 
-    def _exceeds(self, amount, rise_count, fall, index, choose=median):
+    def _exceeds(self, amount, rise_count, fall, index):
         if not (rises := self._list_nearby_rises(fall)):
             return False
         usual_us = median(self.times[high.first] - self.times[low.last] for low, high in rises)
         step_us = self.times[self.runs[index].first] - self.times[self.runs[index - 1].last]
-        usual_rise = choose(high.number - low.number for low, high in rises) * max(1, step_us / usual_us)
+        usual_rise = median(high.number - low.number for low, high in rises) * max(1, step_us / usual_us)
         return amount > rise_count * usual_rise

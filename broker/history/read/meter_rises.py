@@ -39,13 +39,12 @@ class NearbyRises:
         close_count = bisect_right(heights, level / DEEP_FALL_RATIO) - bisect_left(heights, level * DEEP_FALL_RATIO)
         return len(heights) < 2 or 2 * close_count >= len(heights)
 
-    def find_rise(self, fall_us: int, span_us: int, *, is_largest: bool = False) -> float | None:
-        """Return the median or the largest nearby rise, scaled up if `span_us` covers a gap, or None without rises."""
+    def find_usual_rise(self, fall_us: int, span_us: int) -> float | None:
+        """Return the median nearby rise, scaled up if a span of `span_us` covers a gap. Return None without rises."""
         start, end = self._find_nearby(fall_us)
         if start == end:
             return None
-        amount = self._amounts.sort(start, end)[-1] if is_largest else self._amounts.find_median(start, end)
-        return amount * max(1, span_us / self._durations.find_median(start, end))
+        return self._amounts.find_median(start, end) * max(1, span_us / self._durations.find_median(start, end))
 
     def _find_nearby(self, fall_us: int) -> tuple[int, int]:
         """Return the start and the end of the slice of the rises that are near a fall."""

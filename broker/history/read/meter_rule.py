@@ -9,8 +9,7 @@ ignored first (`meter_window`). The *level* of a fall is the reading before it. 
 - A *dropout*, if the meter returns to the level with a jump or after wavering, instead of counting its way back. A
   lifetime total need only return promptly. The readings in between are ignored.
 - A *reset*, if the fall is deep. The new reading is the use since then. But a reading that is far too high for that is
-  the start of a replacement meter that has been used before, or a total that the meter had saved before a power cut. It
-  counts as nothing.
+  the start of a replacement meter that has been used before, and counts as nothing.
 - Otherwise a *correction*, which counts as negative use.
 
 A daily counter returns to its level too, so the kind of the meter matters. The setting `restarts` declares it, and
@@ -241,7 +240,7 @@ class _Falls:
         if jump < min_jump:
             return False
         restarts = self._rule.restarts
-        if (usual_rise := self._find_rise(fall, jump_run)) is None:
+        if (usual_rise := self._find_usual_rise(fall, jump_run)) is None:
             return not restarts
         is_soon = self._get_time(end) - self._get_time(fall) <= _SOON_US_BY_RESTARTS[restarts]
         return jump > usual_rise * (_JUMP_RISES if is_soon else _IMPOSSIBLE_RISES)
@@ -249,20 +248,13 @@ class _Falls:
     def _is_second_hand_meter(self, fall: int) -> bool:
         """Check whether the reading after a reset is more than a meter can have counted in that span."""
         number = self._numbers[fall]
-        usual_rise = self._find_rise(fall, fall) if number > 0 else None
-        if usual_rise is None:
-            return False
-        if number > usual_rise * _IMPOSSIBLE_RISES:
-            return True
-        # A young meter's whole total is only a few rises. If half of it remains, less evidence suffices.
-        if self._rule.restarts or number < self._numbers[fall - 1] / 2:
-            return False
-        return number > (self._find_rise(fall, fall, is_largest=True) or 0) * _JUMP_RISES
+        usual_rise = self._find_usual_rise(fall, fall) if number > 0 else None
+        return usual_rise is not None and number > usual_rise * _IMPOSSIBLE_RISES
 
-    def _find_rise(self, fall: int, run: int, *, is_largest: bool = False) -> float | None:
-        """Return the usual or the largest rise near a fall, for the length of the span to a run."""
+    def _find_usual_rise(self, fall: int, run: int) -> float | None:
+        """Return the usual rise near a fall, for the length of the span to a run."""
         span_us = self._get_time(run) - self._window.times[self._lasts[run - 1]]
-        return self._get_nearby_rises(fall).find_rise(self._get_time(fall), span_us, is_largest=is_largest)
+        return self._get_nearby_rises(fall).find_usual_rise(self._get_time(fall), span_us)
 
     def _get_nearby_rises(self, fall: int) -> NearbyRises:
         """Return the rises near this fall and all later ones. They take wide margins, which most falls do not need."""

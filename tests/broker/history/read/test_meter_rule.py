@@ -151,15 +151,3 @@ def test_reading_after_a_reset_is_use_only_if_the_meter_had_time_to_count_it(gap
     with open_reader(before + after, 600) as reader:
         [step] = list_steps(reader, before[-1][0], after[0][0], restarts=None, fill=False)
     assert step == (after[0][0], use, True, False)
-
-
-@pytest.mark.parametrize(
-    ("rise", "remainder", "restarts", "use"),
-    [(3, 108, None, 0), (3, 108, False, 0), (3, 108, True, 108), (3, 30, None, 30), (45, 80, None, 80)],
-)
-def test_young_meter_that_falls_back_to_a_saved_total_has_not_used_that_total(rise, remainder, restarts, use):
-    numbers = [*range(0, 136, rise), *[remainder] * 5, remainder + 1]
-    readings = [(index * HOUR_US, number) for index, number in enumerate(numbers)]
-    with open_reader(readings, len(readings)) as reader:
-        steps = list_steps(reader, 0, len(readings) * HOUR_US, restarts=restarts, fill=False, counts_ignored=True)
-    assert sum(step[1] for step in steps) == 135 + use + 1
