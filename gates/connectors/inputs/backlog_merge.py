@@ -193,6 +193,11 @@ class MergeMember:
             return True
         return not self.is_behind and (backlog.has_uncounted_messages or backlog.message_count >= self.max_waiting)
 
+    @property
+    def is_at_live_messages(self) -> bool:
+        """Whether the input's next message was sent after the input had started or reconnected."""
+        return self.backlog_ends_at.timestamp() <= self.next_time_s < math.inf
+
     def find_deadline(self, other: MergeMember) -> float | None:
         """Return the monotonic time until which the input waits for another, or None if it has no reason to wait."""
         deadlines = []
@@ -206,7 +211,7 @@ class MergeMember:
         """Find the time of the first pending delivery."""
         self.send_times.estimate(deliveries)
         self.next_time_s = next((_get_time_s(each) for each in deliveries if _is_pending(each)), -math.inf)
-        if self.is_behind and -math.inf < self.next_time_s < self.passed_until_s:
+        if self.is_behind and not self.is_at_live_messages and -math.inf < self.next_time_s < self.passed_until_s:
             self.is_out_of_order = True
 
     def renew_deadlines(self, reached_s: float) -> None:

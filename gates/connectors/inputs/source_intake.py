@@ -123,6 +123,8 @@ class SourceIntake:
         member = self._merge_member
         if member is None or not self._source.acknowledges_without_round_trip:
             return False
+        if member.is_at_live_messages:  # only `run` notices that an outage's backlog has ended
+            return False
         return len(self._deliveries) < _MIN_LOOKAHEAD and member.is_behind and member.merge.is_active
 
     async def _look_ahead(self, *, waits: bool) -> bool:

@@ -279,6 +279,26 @@ async def test_input_that_reconnects_first_waits_for_the_other(publishers, pager
         await assert_pages(pager, readings)
 
 
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
+async def test_merge_after_an_outage_ends_although_live_messages_keep_coming(publishers, pager, tmp_path, monkeypatch):
+    monkeypatch.setattr("triplewire.gates.connectors.inputs.source_intake._MAX_BATCH_DELAY_S", 2)  # so none is a pause
+    async with serve(build_settings(publishers, pager, tmp_path / "data", 1), SimpleNamespace(age_s=0)) as broker:
+        await switch_everything_off(broker, publishers, datetime.now(UTC))
+        outages = []
+        monkeypatch.setattr(backlog_merge, "_Outage", partial(record_outage, outages, backlog_merge._Outage))
+        for publisher in publishers:
+            publisher.cut_input()
+        await until(lambda: len(outages) == 2)
+        for publisher in publishers:
+            publisher.restore_input()
+        async with asyncio.timeout(60):
+            while not all(outage.has_caught_up for outage in outages):
+                await send(publishers, datetime.now(UTC), [(0, *device, False) for device in DEVICES])
+                await asyncio.sleep(0.2)
+
+
 def record_outage(outages, create, **fields):
     outages.append(create(**fields))
     return outages[-1]
