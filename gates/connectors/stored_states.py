@@ -257,7 +257,7 @@ class StoredStates:
                     if columns <= stored_columns or stored_columns <= columns:
                         heirs.append(name)
             if not heirs:  # the output was removed and not renamed, so it misses no alarm from now on
-                queue.end_ledger()
+                queue.record_removal()
             return f"{queue.event_count} messages are queued", heirs
 
 

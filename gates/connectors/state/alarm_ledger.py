@@ -14,8 +14,9 @@ never seen open. It asks for the rows that this alarm would have if it were open
 removal. A page is therefore as durable as its alarm, although no write waits for an output.
 
 The ledger covers the alarms that have ended since its *start time*. That is at first the time of the output's first
-subscription, so neither a new output nor an import pages old alarms. The same holds for an output that was removed from
-the settings, and returns. The start time then follows the end of the latest alarm, so the subscription stays small.
+subscription, so neither a new output nor an import pages old alarms. It then follows the end of the latest alarm, so
+the subscription stays small. An output that was removed from the settings, and returns, pages only the missed alarms
+that had ended before its removal.
 
 **A wrong clock pages no alarm again.** If the clock is set back behind the start time, new alarms end among older ones.
 The next subscription therefore begins earlier, and the table keeps some alarms from before the start time to tell the
@@ -38,6 +39,7 @@ from .paged_alarms import PagedAlarms, group_by_alarm, list_alarms
 # Alarms end in the order of their times, unless the clock is set back or another broker becomes the writer.
 _MAX_CLOCK_ERROR_S = 3600
 _MIN_KEPT_ALARMS = 1000
+_REMOVAL = "removal"  # a row among the alarms, whose end is the time at which the output was found removed
 
 # `held.since` is never read, but `shared_tables.py` needs a column besides the key.
 ALARM_LEDGER_SCHEMA = """
@@ -69,9 +71,9 @@ class AlarmLedger:
         self._subscription_start_time = self._read_start_time()
         return self._subscription_start_time
 
-    def end(self) -> None:
-        """Let the next subscription begin a new ledger."""
-        self._database.execute("DELETE FROM ledger")
+    def record_removal(self) -> None:
+        """Note that the output misses no alarm from now until its next subscription."""
+        self._database.execute("INSERT OR IGNORE INTO alarms VALUES (?, ?, 1)", (_REMOVAL, time.time()))
 
     def record_sequence(self, last_sequence: int) -> None:
         """Note that the ledger knows of all events up to `last_sequence`."""
@@ -90,6 +92,8 @@ class AlarmLedger:
                 if state.is_linked:
                     seen.add(alarm)
                 elif state.cleared_at is not None and state.cleared_at >= start_time and not self._is_seen(alarm):
+                    if change.is_initial_results and self._was_removed_at(state.cleared_at):
+                        continue
                     end_times[alarm] = state.cleared_at
         is_first = self._is_new and any(change.is_initial_results for change in changes)
         complete_since = math.inf if is_first else self._read_stored_start_time()
@@ -122,6 +126,7 @@ class AlarmLedger:
             [(alarm,) for alarm in list_alarms(change.added)],
         )
         if change.is_initial_results:  # only these fill the table, so only these may move the start time back
+            self._database.execute("DELETE FROM alarms WHERE alarm = ?", (_REMOVAL,))
             self._database.execute(
                 "UPDATE ledger SET start_time = ?1 WHERE start_time > ?1", (self._subscription_start_time,)
             )
@@ -177,6 +182,10 @@ class AlarmLedger:
         start_time = self._read_stored_start_time()
         now = time.time()
         return start_time if start_time <= now else now - _MAX_CLOCK_ERROR_S  # the clock was set back
+
+    def _was_removed_at(self, moment: float) -> bool:
+        query = "SELECT 1 FROM alarms WHERE alarm = ? AND cleared_at <= ?"
+        return bool(self._database.execute(query, (_REMOVAL, moment)).fetchall())
 
     def _is_seen(self, alarm: str) -> bool:
         return bool(self._database.execute("SELECT 1 FROM alarms WHERE alarm = ? AND is_seen", (alarm,)).fetchall())

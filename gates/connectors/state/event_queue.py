@@ -131,10 +131,10 @@ class UndeliveredEventQueue(ConnectorStateFile):
         self._has_ledger = True
         return start_time
 
-    def end_ledger(self) -> None:
-        """Page none of the alarms that end before the next subscription. Raise `StoreError` if the file fails."""
+    def record_removal(self) -> None:
+        """Page no alarm that ends from now until the next subscription. Raise `StoreError` if the file fails."""
         with self._transaction("FULL"):
-            self._ledger.end()
+            self._ledger.record_removal()
 
     def find_missed_alarms(self, changes: Sequence[QueryResultsChange]) -> list[str]:
         """Return the alarms for which `enqueue_result_changes` needs `missed_rows`, in the order of their ends.

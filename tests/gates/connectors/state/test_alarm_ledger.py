@@ -241,7 +241,7 @@ async def test_missed_alarm_is_paged_if_it_has_ended_shortly_before_the_latest_o
         await site.page("c1")
 
 
-@pytest.mark.parametrize(("successor", "expected"), [(None, "-a1"), ("renamed", "-a1 +b1 -b1")])
+@pytest.mark.parametrize(("successor", "expected"), [(None, "-a1 +owed -owed"), ("renamed", "-a1 +owed -owed +b1 -b1")])
 async def test_output_that_returns_pages_the_time_between_only_if_it_was_renamed(
     site, receiver, run_connectors, successor, expected
 ):
@@ -249,6 +249,7 @@ async def test_output_that_returns_pages_the_time_between_only_if_it_was_renamed
     await site.open("a1")
     async with run_connectors(outputs={"pager": pager}):
         await site.expect("+a1")
+    await site.flash("owed")
     async with run_connectors(outputs={successor: pager} if successor else {}):
         await site.clear("a1")
         await site.flash("b1")
