@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import logging
 import time
 from collections import deque
@@ -58,6 +59,7 @@ class MqttMessage:
     qos: int
     packet_id: int
     arrival_connection_number: int
+    digest: bytes = b""  # of the topic and the payload, unless the QoS is 0
     is_processed: bool = False
     is_redelivered: bool = False  # an earlier process may have handled it
     received_at: datetime = field(default_factory=lambda: datetime.now(UTC))
@@ -176,8 +178,9 @@ class ReconnectingMqttSubscriber:
             await asyncio.sleep(self._reconnect_backoff.next_delay_s())
 
     def mark_message_processed(self, message: MqttMessage) -> None:
-        """Acknowledge a processed message, so that the server can discard it."""
+        """Acknowledge a processed message, so that the server can discard it, and empty its `payload`."""
         message.is_processed = True
+        message.payload = b""  # the digest is enough to recognize a duplicate
         self._processed_count += 1
         self.unprocessed_count -= 1
         if message.qos == 0:
@@ -280,11 +283,13 @@ class ReconnectingMqttSubscriber:
                 logger.warning("dropping messages of topics that the settings do not name, such as %.200r", topic)
             client.acknowledge(message.mid, message.qos)
             return
-        if message.qos == 0:
-            if self.received_message_queue.qsize() >= self._settings.max_queued_qos0_messages:
-                self.dropped_qos0_message_count += 1
+        digest = b""
+        if message.qos:
+            digest = hashlib.blake2b(topic.encode() + b"\0" + message.payload, digest_size=16).digest()
+            if self._handle_if_duplicate_message(digest, message):
                 return
-        elif self._handle_if_duplicate_message(topic, message):
+        elif self.received_message_queue.qsize() >= self._settings.max_queued_qos0_messages:
+            self.dropped_qos0_message_count += 1
             return
         received = MqttMessage(
             topic,
@@ -292,6 +297,7 @@ class ReconnectingMqttSubscriber:
             message.qos,
             message.mid,
             self._connection_attempt_number,
+            digest,
             is_redelivered=message.dup,
             is_retained=bool(message.retain),
         )
@@ -308,13 +314,13 @@ class ReconnectingMqttSubscriber:
     def _count_waiting(self) -> tuple[int, int]:
         return self.received_message_queue.qsize(), 0 if self._client is None else self._client.unacknowledged_count
 
-    def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:
+    def _handle_if_duplicate_message(self, digest: bytes, message: MQTTMessage) -> bool:
         """Return whether a message repeats one already received.
 
         Acknowledge the repeat if the original was processed.
         """
         original = self._messages_by_packet_id.get(message.mid)
-        if original is None or (original.topic, original.payload) != (topic, message.payload):
+        if original is None or original.digest != digest:
             return False
         # Some servers omit the DUP flag, but none reuses the identifier of an unacknowledged message.
         if original.is_acknowledged and not message.dup:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import logging
 import math
 import re
@@ -385,10 +384,7 @@ def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
 
     A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1).
     """
-    delivery_id = ""
-    if received.qos:
-        digest = hashlib.blake2b(received.topic.encode() + b"\0" + received.payload, digest_size=16)
-        delivery_id = f"{received.packet_id} {digest.hexdigest()}"
+    delivery_id = f"{received.packet_id} {received.digest.hex()}" if received.qos else ""
     return InputMessage(
         received.topic,
         received.payload,

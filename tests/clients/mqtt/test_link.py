@@ -50,6 +50,14 @@ async def test_messages_arrive_in_order_with_topic_and_payload(mosquitto, link_t
         assert first.received_at <= second.received_at
 
 
+async def test_link_does_not_keep_the_payload_of_a_processed_message(mosquitto, link_to):
+    async with link_to() as link, mosquitto.publisher() as publish:
+        await publish("a", "x" * 100_000)
+        message = await link.received_message_queue.get()
+        link.mark_message_processed(message)
+        assert not message.payload
+
+
 async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
     async with link_to(topics=("a/#", "b/+/c")) as link, mosquitto.publisher() as publish:
         for topic in ("a/x/y", "b/x/y", "c", "b/x/c"):
