@@ -5,8 +5,8 @@ object and graph, and every scan of such a list has to skip it. A quad that is i
 gains a version, and each access to it walks its versions. On disk, RocksDB's tombstones slow lookups down likewise.
 
 A compaction is due when the dead quads take too much memory, or when they have cost as much time as the compaction
-would. Whatever the workload, the second rule costs at most twice the optimum (the ski rental problem). The time is
-estimated in one of two ways:
+would. The first rule counts their weight (`weigh_quads`), so long values count for more. Whatever the workload, the
+second rule costs at most twice the optimum (the ski rental problem). The time is estimated in one of two ways:
 
 - On disk and in a small dataset, a compaction pauses clients only briefly. Each change is assumed to cause a few
   lookups of its subject.
@@ -37,7 +37,7 @@ _ESTIMATED_LOOKUPS_PER_CHANGE = 4
 _MAX_SMALL_DATASET_QUADS = 250_000
 # An evaluation may take this long without any dead quads.
 _ORDINARY_EVALUATION_S = 0.001
-# To bound memory, the dead quads may number this allowance plus this fraction of the live quads.
+# To bound memory, the dead quads may weigh this allowance plus this fraction of the live quads.
 _DELETED_QUADS_ALWAYS_TOLERATED = 20_000
 _MAX_DELETED_QUAD_FRACTION = 0.5
 _HASH_BUCKET_COUNT = 1 << 16
@@ -67,13 +67,15 @@ class DeletedQuadTracker:
 
     Attributes:
         is_on_disk: Whether the store keeps its quads in files.
+        deleted_weight: The weight of the dead quads. On disk, it is their number, because a compaction frees no text.
+        copied_weight: The weight of the live quads, as far as the last compaction in memory has copied them.
         deletions_by_subject, deletions_by_predicate, deletions_by_object: The deletions since the last compaction. The
             last two omit large deltas, and are not counted on disk.
     """
 
     def __init__(self, current_quad_count: int) -> None:
         self.current_quad_count = current_quad_count
-        self.deleted_quad_count = 0
+        self.deleted_quad_count = self.deleted_weight = self.copied_weight = 0
         self.is_on_disk = False
         self._reset_estimates()
 
@@ -91,8 +93,9 @@ class DeletedQuadTracker:
         if not delta.deleted:
             return
         self.deleted_quad_count += len(delta.deleted)
+        self.deleted_weight += len(delta.deleted) if self.is_on_disk else delta.weigh_deleted()
         is_large = delta.is_large
-        if is_large and self._has_too_many_deleted_quads:  # a compaction is due anyway
+        if is_large and self.deleted_weight > self.tolerated_weight:  # a compaction is due anyway
             return
         skipped_quads = 0
         for quad in delta.deleted:
@@ -136,9 +139,10 @@ class DeletedQuadTracker:
                 duration_s - _ORDINARY_EVALUATION_S, self._max_deletions_of_one_subject * _SECONDS_TO_SKIP_DELETED_QUAD
             )
 
-    def record_compaction(self, removed_quads: int) -> None:
+    def record_compaction(self, removed_quads: int, removed_weight: int) -> None:
         """Subtract the deleted quads that a compaction has freed. Quads that were deleted meanwhile stay counted."""
         self.deleted_quad_count = max(0, self.deleted_quad_count - removed_quads)
+        self.deleted_weight = max(0, self.deleted_weight - removed_weight)
         self._reset_estimates()
 
     @property
@@ -153,16 +157,15 @@ class DeletedQuadTracker:
         return 0.0 if self.is_on_disk else self.current_quad_count * _SECONDS_TO_FREE_QUAD
 
     @property
-    def _has_too_many_deleted_quads(self) -> bool:
-        return (
-            self.deleted_quad_count
-            > _DELETED_QUADS_ALWAYS_TOLERATED + self.current_quad_count * _MAX_DELETED_QUAD_FRACTION
-        )
+    def tolerated_weight(self) -> float:
+        """The weight of dead quads above which a compaction is due."""
+        live_weight = max(self.current_quad_count, self.copied_weight)
+        return _DELETED_QUADS_ALWAYS_TOLERATED + live_weight * _MAX_DELETED_QUAD_FRACTION
 
     @property
     def is_compaction_due(self) -> bool:
         """Whether deleted quads that are not yet freed waste enough memory or lookup time to justify a compaction."""
-        return self._has_too_many_deleted_quads or (
+        return self.deleted_weight > self.tolerated_weight or (
             self.deleted_quad_count > _ESTIMATED_LOOKUPS_PER_CHANGE
             and self.wasted_lookup_time_s > self.estimated_compaction_s
         )

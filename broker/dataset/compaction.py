@@ -5,21 +5,27 @@ Updates continue during a compaction:
 1. The compactor starts to record the deltas that are written.
 2. It copies the live quads into a new store.
 3. It replays the recorded deltas on the copy until only a few are left. A delta that the copy already has does no harm.
-4. It takes the locks, replays the remaining deltas, and swaps the stores. Only this step blocks the core thread.
+4. It takes the locks, replays the remaining deltas, and swaps the stores.
 5. It frees the old store later, preferably during a pause in the updates. Freeing takes Oxigraph 0.4 to 2 microseconds
    per quad, and holds the GIL throughout, whichever of its objects has the last reference.
+
+Normally only step 4 blocks the core thread. If the updates outrun the compaction, it takes the store lock earlier, so
+that they wait instead of filling the memory. That is why the fork that dumps the store has the broker's own priority.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
+from contextlib import ExitStack
 from pathlib import Path
 
 import pyoxigraph
 
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.quad_sets import BYTES_PER_QUAD
 
+from .churn import DeletedQuadTracker
 from .current_store import OxigraphStoreHolder
 from .delta_writer import write_delta
 
@@ -33,45 +39,72 @@ class MemoryStoreCompactor:
     """A compactor that frees deleted quads by replacing the in-memory store with a fresh copy.
 
     Attributes:
-        deltas_written_during_copy: During a compaction, the queue to which writers append each delta while they hold
-            `write_lock`. None at other times.
         old_store: The replaced store, until it is freed.
     """
 
-    def __init__(self, store_holder: OxigraphStoreHolder, scratch_directory: Path | None) -> None:
+    def __init__(
+        self, store_holder: OxigraphStoreHolder, tracker: DeletedQuadTracker, scratch_directory: Path | None
+    ) -> None:
         self._store_holder = store_holder
+        self._tracker = tracker
         self._scratch_directory = scratch_directory
-        self.deltas_written_during_copy: deque[QuadDelta] | None = None
+        self._missed_deltas: deque[QuadDelta] | None = None  # None except during a compaction
+        self._missed_weight = 0
         self.old_store: pyoxigraph.Store | None = None
         self._store_swapped_at = 0.0
 
+    def record_write(self, delta: QuadDelta) -> None:
+        """Queue a written delta for the copy, if a compaction is running. The caller holds `write_lock`."""
+        if self._missed_deltas is not None:
+            self._missed_deltas.append(delta)
+            self._missed_weight += delta.weigh()
+
     def compact(self) -> float:
-        """Replace the store with a compact copy, and return for how many seconds the swap blocked the core thread.
+        """Replace the store with a compact copy, and return for how many seconds that blocked the core thread.
 
         Raises:
             StoreError: The copy failed. The store is unchanged.
         """
-        current = self._store_holder
+        current, tracker = self._store_holder, self._tracker
+        held_locks = ExitStack()
+        blocked_at = 0.0
+        copied_weight = 0
+
+        def block_core() -> None:
+            nonlocal blocked_at
+            if not blocked_at:
+                blocked_at = time.monotonic()
+                held_locks.enter_context(current.store_lock)
+
+        def check_progress(copied_bytes: int = 0) -> None:
+            nonlocal copied_weight
+            current.raise_if_closing()
+            copied_weight = max(copied_weight, copied_bytes // BYTES_PER_QUAD)
+            tracker.copied_weight = max(tracker.copied_weight, copied_weight)
+            if self._missed_weight > tracker.tolerated_weight:
+                block_core()
+
         self.old_store = None
         with current.write_lock:
-            missed_deltas = self.deltas_written_during_copy = deque()
+            missed_deltas = self._missed_deltas = deque()
+            self._missed_weight = 0
         try:
-            copy = current.make_compacted_copy(self._scratch_directory)
+            copy = current.make_compacted_copy(self._scratch_directory, check_progress)
             while len(missed_deltas) > _MAX_DELTAS_DURING_STORE_SWAP:
-                current.raise_if_closing()
+                check_progress()
                 write_delta(copy, missed_deltas.popleft())
-            started_at = time.monotonic()
-            with current.store_lock, current.write_lock:
+            block_core()
+            with current.write_lock:
                 for delta in missed_deltas:
                     write_delta(copy, delta)
-                self.deltas_written_during_copy = None
                 self.old_store = current.store
                 self._store_swapped_at = time.monotonic()
                 current.replace_store(copy)
-            return time.monotonic() - started_at
+            tracker.copied_weight = copied_weight
+            return time.monotonic() - blocked_at
         finally:
-            with current.write_lock:
-                self.deltas_written_during_copy = None
+            with held_locks, current.write_lock:
+                self._missed_deltas = None
 
     def free_old_store_if_idle(self, last_write_at: float) -> None:
         """Free the replaced store if the updates have paused, or if it has waited too long for a pause."""

@@ -25,38 +25,38 @@ from triplewire.broker.model import QuadDelta
 from .delta_writer import write_delta
 
 # Each chunk is one transaction, which is small enough that the memory for its log does not matter.
-_LOAD_CHUNK_BYTES = 4 * 1024 * 1024
+_LOAD_CHUNK_BYTES = 1024 * 1024
 
 
-def copy_store(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> pyoxigraph.Store:
-    """Copy a store into a new in-memory store. `check_canceled` is called between chunks, and raises to abort.
+def copy_store(store: pyoxigraph.Store, on_progress: Callable[[int], None]) -> pyoxigraph.Store:
+    """Copy a store into a new in-memory store. `on_progress` gets the bytes read so far, and raises to abort.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_nquads_loader(check_canceled) as loader:
+    with _open_nquads_loader(on_progress) as loader:
         graphs = list(store.named_graphs())
         store.dump(loader, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
         return loader.finish(graphs)
 
 
 def load_nquads_dump(
-    file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], check_canceled: Callable[[], None]
+    file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], on_progress: Callable[[int], None]
 ) -> pyoxigraph.Store:
     """Load an N-Quads file into a new in-memory store, preserving blank node labels, and create the named `graphs`.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_nquads_loader(check_canceled) as loader:
+    with _open_nquads_loader(on_progress) as loader:
         shutil.copyfileobj(file, loader, _LOAD_CHUNK_BYTES)
         return loader.finish(graphs)
 
 
 @contextmanager
-def _open_nquads_loader(check_canceled: Callable[[], None]) -> Iterator[_NQuadsLoader]:
+def _open_nquads_loader(on_progress: Callable[[int], None]) -> Iterator[_NQuadsLoader]:
     try:
-        yield _NQuadsLoader(check_canceled)
+        yield _NQuadsLoader(on_progress)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
@@ -87,16 +87,17 @@ def diff_stores(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
 class _NQuadsLoader:
     """A writable binary file that loads the N-Quads written to it into a new store."""
 
-    def __init__(self, check_canceled: Callable[[], None]) -> None:
+    def __init__(self, on_progress: Callable[[int], None]) -> None:
         self._store = pyoxigraph.Store()
-        self._check_canceled = check_canceled
+        self._on_progress = on_progress
         self._chunks: list[bytes] = []
-        self._buffered_bytes = 0
+        self._buffered_bytes = self._total_bytes = 0
 
     def write(self, data: bytes) -> int:
         """Buffer N-Quads bytes, and load the buffer when it is full."""
         self._chunks.append(data)
         self._buffered_bytes += len(data)
+        self._total_bytes += len(data)
         if self._buffered_bytes >= _LOAD_CHUNK_BYTES:
             self._load_complete_lines()
         return len(data)
@@ -115,7 +116,7 @@ class _NQuadsLoader:
         return self._store
 
     def _load_complete_lines(self) -> None:
-        self._check_canceled()
+        self._on_progress(self._total_bytes)
         text = b"".join(self._chunks)
         end = text.rfind(b"\n") + 1
         complete_lines, partial_line = text[:end], text[end:]

@@ -107,30 +107,41 @@ class OxigraphStoreHolder:
         if not self.has_forked_reader_processes:
             return write_snapshot_draft(directory, store, sequence)
         job = partial(_write_and_pickle_snapshot_draft, directory, store, sequence)
-        draft = pickle.loads(run_job_in_forked_process(self.store_lock, job, self.raise_if_closing))  # noqa: S301 - from our own fork
+        # A compaction may be waiting for the same thread, so a busy machine must not starve this fork.
+        pickled_draft = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, has_low_priority=False)
+        draft = pickle.loads(pickled_draft)  # noqa: S301 - from our own fork
         assert isinstance(draft, SnapshotDraft)
         return draft
 
-    def make_compacted_copy(self, scratch_directory: Path | None) -> pyoxigraph.Store:
+    def make_compacted_copy(
+        self, scratch_directory: Path | None, on_progress: Callable[[int], None]
+    ) -> pyoxigraph.Store:
         """Copy the store into a new in-memory store, leaving behind the deleted quads that Oxigraph never frees.
 
         Do not call this on the core thread.
 
         Args:
             scratch_directory: Where a fork writes its dump, or None for the system's temporary directory.
+            on_progress: Called often with the bytes dumped so far. It may take `store_lock`, and raises to abort.
 
         Raises:
             StoreError: The copy failed.
         """
         if not self.has_forked_reader_processes:
-            return copy_store(self.require_store(), self.raise_if_closing)
+            return copy_store(self.require_store(), on_progress)
         try:
             # The file has no name, so nothing is left behind if this process is killed.
             with tempfile.TemporaryFile(dir=scratch_directory) as file:
-                job = partial(_dump_store_to_inherited_file, self.require_store())
-                pickled_graphs = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, file.fileno())
+                pickled_graphs = run_job_in_forked_process(
+                    self.store_lock,
+                    partial(_dump_store_to_inherited_file, self.require_store()),
+                    self.raise_if_closing,
+                    file.fileno(),
+                    has_low_priority=False,
+                    check_after_fork=lambda: on_progress(os.fstat(file.fileno()).st_size),
+                )
                 file.seek(0)
-                return load_nquads_dump(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
+                return load_nquads_dump(file, pickle.loads(pickled_graphs), on_progress)  # noqa: S301 - from our own fork
         except (OSError, StoreError) as error:
             location = scratch_directory or os.environ.get("TMPDIR", "the directory for temporary files")
             raise StoreError(f"a copy of the store can't be written to {location}: {error}") from error

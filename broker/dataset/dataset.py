@@ -93,7 +93,9 @@ class Dataset:
             )
         )
         self._compactor = MemoryStoreCompactor(
-            self._store_holder, None if persistent_storage is None else persistent_storage.directory
+            self._store_holder,
+            deleted_quad_tracker,
+            None if persistent_storage is None else persistent_storage.directory,
         )
         self._maintenance_scheduler = DatasetMaintenance(deleted_quad_tracker, self._compactor, self._durable_writer)
         self._maintenance_lock = threading.Lock()
@@ -243,8 +245,7 @@ class Dataset:
         with self.graph_digests.track_write(delta):
             with self._store_holder.write_lock:
                 write()
-                if self._compactor.deltas_written_during_copy is not None:
-                    self._compactor.deltas_written_during_copy.append(delta)
+                self._compactor.record_write(delta)
             for listener in self._write_listeners:
                 listener(delta)
 
@@ -271,8 +272,9 @@ class Dataset:
     def set_initial_store(self, store: pyoxigraph.Store, quad_count: int, sequence: int) -> None:
         """Replace the empty store with one that was filled from another broker's journal, before the first request."""
         self._store_holder.store = store
-        self.deleted_quad_tracker.record_compaction(self.deleted_quad_tracker.deleted_quad_count)
-        self.deleted_quad_tracker.current_quad_count = quad_count
+        tracker = self.deleted_quad_tracker
+        tracker.record_compaction(tracker.deleted_quad_count, tracker.deleted_weight)
+        tracker.current_quad_count = quad_count
         self.last_sequence_number = sequence
         self.warn_of_long_pause()
 

@@ -125,7 +125,11 @@ class DatasetMaintenance:
         now = time.monotonic()
         if self._durable_writer is not None:
             self._run_due_disk_tasks(self._durable_writer, now)
-        if self._deleted_quad_tracker.is_compaction_due and now >= self._next_compaction_at:
+        tracker = self._deleted_quad_tracker
+        # The pause after a compaction saves processor time, but must not let the memory grow without limit.
+        is_urgent = tracker.deleted_weight > tracker.tolerated_weight and not tracker.is_on_disk
+        may_skip_pause = is_urgent and "renewals" not in self.failure_reason_by_task
+        if tracker.is_compaction_due and (may_skip_pause or now >= self._next_compaction_at):
             started_at = time.monotonic()
             succeeded = self._run_task("renewals", "compacting the store", self.compact)
             self._next_compaction_at = _compute_next_run_time(
@@ -196,11 +200,12 @@ class DatasetMaintenance:
         """
         started_at = time.monotonic()
         dead_quads = self._deleted_quad_tracker.deleted_quad_count
+        dead_weight = self._deleted_quad_tracker.deleted_weight
         if self._durable_writer is not None and self._durable_writer.disk_store_manager is not None:
             self._durable_writer.disk_store_manager.compact()
         else:
             self.stats.last_store_swap_duration_s = self._compactor.compact()
-        self._deleted_quad_tracker.record_compaction(dead_quads)
+        self._deleted_quad_tracker.record_compaction(dead_quads, dead_weight)
         self.stats.compaction_count += 1
         self.stats.last_compaction_duration_s = time.monotonic() - started_at
         log.info("compacted the store in %.1f s: %d dead quads", self.stats.last_compaction_duration_s, dead_quads)

@@ -164,7 +164,7 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
     path = directory / "store"
     if not _has_journal_records_or_snapshots(directory, journal) and path.is_dir():
         log.info("store at %s has no journal; reading it into memory", path)
-        store = copy_store(open_store(path), lambda: None)
+        store = copy_store(open_store(path), lambda _: None)
         if len(store):
             take_snapshot(journal, store, config, now)
         return store

@@ -13,7 +13,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.rights import GraphSet, graph_name_for_rights
 
-from .quad_sets import count_by_graph, group_by_predicate, list_graphs
+from .quad_sets import count_by_graph, group_by_predicate, list_graphs, weigh_quads
 from .terms import GraphName, Term
 
 _MAX_SMALL_DELTA_QUADS = 5000
@@ -71,6 +71,7 @@ class QuadDelta:
     displaced: Final[Sequence[QuadDelta]] = field(default=(), compare=False)
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
     _groups: Mapping[NamedNode, ChangedQuads] | None = field(default=None, init=False, repr=False, compare=False)
+    _deleted_weight: int | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
@@ -79,6 +80,16 @@ class QuadDelta:
     def is_large(self) -> bool:
         """Whether the delta is so large that callers should read only the quads they need. Its sets may hold text."""
         return len(self.inserted) + len(self.deleted) > _MAX_SMALL_DELTA_QUADS
+
+    def weigh_deleted(self) -> int:
+        """Return the weight of the deleted quads, as `weigh_quads` defines it."""
+        if self._deleted_weight is None:
+            self._deleted_weight = weigh_quads(self.deleted)
+        return self._deleted_weight
+
+    def weigh(self) -> int:
+        """Return the weight of the inserted and the deleted quads."""
+        return weigh_quads(self.inserted) + self.weigh_deleted()
 
     def list_changed_graphs(self) -> set[GraphName]:
         """Return the graphs that gain or lose a quad."""

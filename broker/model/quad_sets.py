@@ -1,4 +1,4 @@
-"""Functions that list, count and group the quads of any set, without parsing the set of a large delta."""
+"""Functions that list, count, weigh and group the quads of any set, without parsing the set of a large delta."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from typing import TypeVar
 from pyoxigraph import NamedNode, Quad
 
 from .terms import GraphName
+
+BYTES_PER_QUAD = 400  # the memory that a quad with short terms takes in the store
 
 _T = TypeVar("_T")
 
@@ -51,6 +53,20 @@ def count_by_graph(quads: Iterable[Quad]) -> Mapping[GraphName, int]:
     if isinstance(quads, LargeQuadSet):
         return quads.count_by_graph()
     return Counter(quad.graph_name for quad in quads)
+
+
+def weigh_quads(quads: Collection[Quad]) -> int:
+    """Return the number of `quads`, or the number of ordinary quads that are as large as their text, if that is more.
+
+    A limit on memory counts this *weight*, because a literal or an IRI can have any length.
+    """
+    if type(quads) is not frozenset and isinstance(quads, LargeQuadSet):  # the first test is only faster
+        size = sum(map(len, quads.iter_nquads()))
+    else:
+        size = 0
+        for quad in quads:  # unlike `sum` with `map`, a loop lets other threads run
+            size += len(str(quad))
+    return max(len(quads), size // BYTES_PER_QUAD)
 
 
 def group_by_predicate(quads: Iterable[Quad]) -> Mapping[NamedNode, Collection[Quad]]:

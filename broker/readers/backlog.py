@@ -27,9 +27,9 @@ class UnsentDeltaBacklog:
     """The deltas that one reader process has not received. It is not thread-safe; the pool's lock guards it."""
 
     def __init__(self, max_quads: int | None) -> None:
-        """Create a backlog for up to `max_quads` quads. With None, it records only that the store has changed."""
+        """Create a backlog whose weight is at most `max_quads`. With None, it records only that the store changed."""
         self._max_quads = max_quads
-        self._quad_count = 0
+        self._weight = 0
         self._deltas: list[QuadDelta] = []
 
     def add(self, delta: QuadDelta) -> bool:
@@ -37,10 +37,10 @@ class UnsentDeltaBacklog:
         if self._max_quads is None:
             self._deltas = [delta]
             return True
-        self._quad_count += len(delta.inserted) + len(delta.deleted)
+        self._weight += delta.weigh()
         self._deltas.append(delta)
         # Each delta counts too, so that deltas without quads can't pile up without bound.
-        if self._quad_count + len(self._deltas) <= self._max_quads:
+        if self._weight + len(self._deltas) <= self._max_quads:
             return True
         self.drain()
         return False
@@ -49,7 +49,7 @@ class UnsentDeltaBacklog:
         """Remove and return all deltas, oldest first."""
         deltas = self._deltas
         self._deltas = []
-        self._quad_count = 0
+        self._weight = 0
         return deltas
 
 

@@ -280,11 +280,13 @@ def run_job_in_forked_process(
     file_fd: int | None = None,
     *,
     has_low_priority: bool = True,
+    check_after_fork: CancelCheck | None = None,
 ) -> bytes:
     """Run `job` in a fork that is made with the store lock held, and return the job's result.
 
     The calling thread waits without holding a lock. `job` must follow the rules in child.py. It can use the
     open file `file_fd` as `INHERITED_FILE_FD`. Turn `has_low_priority` off if updates wait for the job.
+    `check_after_fork` replaces `check_canceled` once the store lock is no longer needed.
 
     Raises:
         StoreError: The fork failed or died, or `job` raised an exception, whose message this error carries.
@@ -304,7 +306,7 @@ def run_job_in_forked_process(
     parent_socket.settimeout(CANCEL_CHECK_INTERVAL_S)
     channel = FrameChannel(parent_socket)
     try:
-        kind, payload = channel.receive(check_canceled)
+        kind, payload = channel.receive(check_after_fork or check_canceled)
     except ChannelClosed:
         raise StoreError(
             f"a process for work on the store died ({describe_exit_status(wait_for_exit(process))})"

@@ -104,7 +104,7 @@ def test_compaction_resets_the_deleted_quad_count_except_for_deletions_made_mean
     _, churn = replace_until_due(10_000, 1)
     dead = churn.deleted_quad_count
     churn.record_delta(replace_value(2, 1))
-    churn.record_compaction(dead)
+    churn.record_compaction(dead, dead)
     assert churn.deleted_quad_count == 1
     assert churn.wasted_lookup_time_s == 0
     assert not churn.is_compaction_due

@@ -62,7 +62,7 @@ def test_store_copy_is_equal_and_independent(first, second):
     dataset = make_volatile_dataset()
     for delta in first.deltas:
         dataset.write_delta(delta)
-    copy = copy_store(dataset.store, lambda: None)
+    copy = copy_store(dataset.store, lambda _: None)
     assert ModelDataset.of(copy) == first.worlds[-1]
     assert len(copy) == len(first.worlds[-1].quads)
     for delta in second.deltas:

@@ -21,7 +21,7 @@ def test_failed_maintenance_is_a_health_problem_and_logs_a_traceback_only_for_bu
         raise error
 
     dataset = Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
-    dataset.deleted_quad_tracker.deleted_quad_count, dataset._maintenance_scheduler.compact = (
+    dataset.deleted_quad_tracker.deleted_weight, dataset._maintenance_scheduler.compact = (
         1_000_000,
         fail_to_compact,
     )

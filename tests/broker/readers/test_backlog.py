@@ -44,3 +44,9 @@ def test_backlog_keeps_unsent_changes_in_order_and_drops_them_all_on_overflow():
 def test_encoding_a_change_with_an_invalid_iri_raises_malformed_request():
     with pytest.raises(MalformedRequest):
         encode_deltas([QuadDelta(frozenset([quad("a", odd_iri())]), frozenset())])
+
+
+def test_backlog_overflows_with_a_few_long_values():
+    backlog = UnsentDeltaBacklog(1000)
+    delta = QuadDelta(frozenset([quad("a", "x" * 150_000)]), frozenset())
+    assert [backlog.add(delta) for _ in range(3)] == [True, True, False]
