@@ -233,7 +233,6 @@ def _format_blank_node(label: str) -> str:
     return node
 
 
-@lru_cache(maxsize=1024)
 def validate_iri(reference: str) -> str:
     """Return an absolute or relative IRI unchanged, after checking that Oxigraph accepts it in angle brackets.
 
@@ -246,6 +245,11 @@ def validate_iri(reference: str) -> str:
     reference.encode()
     with suppress(ValueError):
         return NamedNode(reference).value
+    return _validate_relative_iri(reference)
+
+
+@lru_cache(maxsize=1024)
+def _validate_relative_iri(reference: str) -> str:
     try:
         # A dummy query, because the reference may be relative and only the parser resolves relative IRIs.
         _EMPTY_STORE.query(f"ASK {{ FILTER(<{reference}> = 1) }}", base_iri=_DUMMY_BASE_IRI)

@@ -62,19 +62,21 @@ def list_instants(term: Term) -> tuple[int, ...]:
     return tuple(timestamp_ns + offset_ns for offset_ns in _EXTREME_ZONE_OFFSETS_NS)
 
 
-@lru_cache(maxsize=4096)
 def parse_exact_timestamp(term: Term | None) -> int | None:
     """Convert an xsd:dateTime literal with a time zone to nanoseconds since 1970.
 
     Return None for any other term, and for a timestamp that only Oxigraph can compare exactly.
     """
-    if (
-        not isinstance(term, Literal)
-        or term.datatype != _XSD_DATE_TIME
-        or _EXACT_TIMESTAMP_PATTERN.fullmatch(term.value) is None
-    ):
+    if not isinstance(term, Literal) or term.datatype != _XSD_DATE_TIME:
         return None
-    match = _TIMESTAMP_PATTERN.fullmatch(term.value)
+    return _parse_exact_timestamp_text(term.value)
+
+
+@lru_cache(maxsize=4096)
+def _parse_exact_timestamp_text(text: str) -> int | None:
+    if _EXACT_TIMESTAMP_PATTERN.fullmatch(text) is None:
+        return None
+    match = _TIMESTAMP_PATTERN.fullmatch(text)
     return None if match is None else _timestamp_match_to_ns(match)
 
 

@@ -26,7 +26,7 @@ from itertools import compress, islice, takewhile
 from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, RequestError
-from triplewire.broker.model import BindingsDelta, Claim, Notification, Row, Term
+from triplewire.broker.model import BindingsDelta, Claim, Notification, Row
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
@@ -89,7 +89,7 @@ class Trigger:
         self._unconfirmed: dict[Row, Cause] = {}
         self._stopped: set[Row] = set()
         self._stop_reason = ""
-        self._new_values: deque[Term] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)
+        self._new_values: deque[int] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)  # hashes, as a value can be long
         self._batch_size = _MAX_BATCH_SIZE
         self._backlog_since_ns: int | None = None
         self._smallest_backlog = self._backlog_shrank_at_ns = 0
@@ -132,7 +132,7 @@ class Trigger:
         return [
             row
             for row in new_rows
-            if new_values.isdisjoint(compress(row, is_replaced)) or tuple(compress(row, is_kept)) not in done
+            if new_values.isdisjoint(map(hash, compress(row, is_replaced))) or tuple(compress(row, is_kept)) not in done
         ]
 
     def record_subscription_failure(self, error: BrokerError, now_ns: int) -> None:
@@ -199,7 +199,7 @@ class Trigger:
         for row in rows:
             del self._pending[row]
         if self.update.replaced_variables:
-            self._new_values.extend(value for run in runs for value in run.new_values if value is not None)
+            self._new_values.extend(hash(value) for run in runs for value in run.new_values if value is not None)
         # The planning for the other candidates was wasted.
         size = 2 * (len(rows) if len(rows) < candidate_count else self._batch_size)
         # A change of an accumulator can replace all waiting solutions, which costs more than the runs of a few.

@@ -47,6 +47,7 @@ from .leader import create_leader_client
 
 _STEP_TIMEOUT_S = 0.02
 _MAX_CACHED_UPDATE_RESULTS = 1000
+_MAX_CACHED_WEIGHT = 50_000  # about 20 MB, not counting the oldest result
 
 
 class AppliedRecordTracker:
@@ -58,16 +59,21 @@ class AppliedRecordTracker:
     def __init__(self) -> None:
         self._last_applied_sequence_number = 0
         self._update_results_by_sequence: dict[int, UpdateResult | None] = {}
-        self._result_eviction_order: deque[int] = deque()
+        self._result_eviction_order: deque[tuple[int, int]] = deque()  # sequence number, and total weight so far
+        self._total_weight = 0
         self._waiter_futures_by_sequence: dict[int, asyncio.Future[UpdateResult | None]] = {}
 
     def mark_applied(self, sequence: int, result: UpdateResult | None) -> None:
         """Store the result of the record that was just applied, and wake the requests that wait for that record."""
         self._last_applied_sequence_number = sequence
         self._update_results_by_sequence[sequence] = result
-        self._result_eviction_order.append(sequence)
-        if len(self._result_eviction_order) > _MAX_CACHED_UPDATE_RESULTS:
-            self._update_results_by_sequence.pop(self._result_eviction_order.popleft(), None)
+        if result is not None and (delta := result.delta) is not None:
+            # Weighing a large delta would block the event loop.
+            self._total_weight += len(delta.inserted) + len(delta.deleted) if delta.is_large else delta.weigh()
+        order = self._result_eviction_order
+        order.append((sequence, self._total_weight))
+        while len(order) > _MAX_CACHED_UPDATE_RESULTS or self._total_weight - order[0][1] > _MAX_CACHED_WEIGHT:
+            self._update_results_by_sequence.pop(order.popleft()[0], None)
         future = self._waiter_futures_by_sequence.pop(sequence, None)
         if future is not None and not future.done():
             future.set_result(result)

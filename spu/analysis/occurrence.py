@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeAlias
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, Store, Variable
 
 from triplewire.broker.model import GraphName, Term
+from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS
 
 # None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
 TriplePatternTerm: TypeAlias = "Term | Variable | None"
@@ -146,6 +147,8 @@ def parse_canonical_term(text: str, base_iri: str | None) -> Term:
         return NamedNode(text[1:-1])
     if _UNESCAPED_STRING_PATTERN.fullmatch(text):
         return Literal(text[1:-1])
+    if len(text) > MAX_CACHEABLE_TEXT_CHARS:
+        return _canonicalize_in_store.__wrapped__(text, base_iri)
     return _canonicalize_in_store(text, base_iri)
 
 

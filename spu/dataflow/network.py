@@ -194,6 +194,8 @@ class Network:
         """Give each table its part of a delta, and set `changed_tables`. This applies no change to the caches."""
         self.connect(dataset)
         self.budget.restart(math.inf, math.inf)
+        # A deleted value can remain the key of an empty bucket, where a long one takes the room of many terms.
+        self.cached_term_count += delta.weigh_deleted() - len(delta.deleted)
         changed_quads: list[QuadTable] = []
         changed_paths: dict[PathTable, None] = {}
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES

@@ -85,6 +85,7 @@ class NeighborCache:
         if delta.is_large:
             self.clear()
             return
+        self._term_count += delta.weigh_deleted() - len(delta.deleted)  # a long deleted value may yet become a key
         for quad in chain(delta.inserted, delta.deleted):
             predicate, graph = quad.predicate, quad.graph_name
             self._neighbors.pop((quad.subject, (predicate, graph, False)), None)

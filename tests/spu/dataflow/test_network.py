@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from contextlib import closing
 
 import pytest
+from pyoxigraph import Literal
 from support.counting_core import CountingCore
 from support.limited_core import LimitedCore
 
 from triplewire.broker.model import Failure
 from triplewire.spu.dataflow import network
+from triplewire.spu.lookups import neighbors
 
 SUMS = "SELECT ?s (SUM(?v) AS ?n) { ?s :in ROOM ; :v ?v } GROUP BY ?s"
 STATEFUL_QUERIES = [
@@ -143,6 +146,23 @@ def test_full_caches_are_emptied_without_changing_any_result(monkeypatch):
             f"DELETE WHERE {{ ?s :v {number} }} ; {insert_sensors(':hall', range(number + 1, number + 4))}"
         )
         core.assert_results_are_current()
+
+
+def test_caches_do_not_keep_replaced_long_values(monkeypatch):
+    monkeypatch.setattr(network, "_MAX_CACHED_TERMS", 500)
+    monkeypatch.setattr(neighbors, "_MAX_CACHED_TERMS", 500)
+    core = CountingCore([":a :in :hall ; :v 0"])
+    core.subscribe("SELECT ?s { ?s :v ?v . ?t :w ?v ; :in :hall }")
+    core.subscribe("SELECT ?s { ?s :v ?v FILTER(?v > NOW()) }")
+    core.update("INSERT DATA { :b :w 1 ; :in :hall }")
+    for number in range(30):
+        core.update(f"DELETE WHERE {{ :a :v ?v }} ; INSERT DATA {{ :a :v 'long{number:40000}' }}")
+    core.assert_results_are_current()
+    # The collector tracks neither literals nor the tuples and dictionaries that hold nothing else.
+    items = gc.get_referents(*gc.get_objects())
+    for _ in range(2):
+        items += gc.get_referents(*[item for item in items if not gc.is_tracked(item)])
+    assert len({item for item in items if type(item) is Literal and item.value.startswith("long ")}) < 15
 
 
 @pytest.mark.parametrize("is_insertion", [True, False])
