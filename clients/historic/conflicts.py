@@ -1,15 +1,18 @@
 """Observations to which different rows give different values, and the columns that would separate those rows.
 
-An observation is identified by its sensor, property and time. If rows disagree about one, the mapping has probably
-taken the wrong time column, or overlooked a column that names a sensor or a place.
+An observation is identified by its sensor, property and time. If rows disagree about one, either a later file corrects
+an earlier one, or the mapping has taken the wrong time column, or overlooked a column that names a sensor or a place.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, TypeVar
+
+from .part_files import display_path
+from .plan import MappingSource
 
 _MAX_SEPARATING_COLUMNS: Final = 4
 
@@ -20,22 +23,31 @@ ConflictGroup: TypeAlias = Sequence[tuple[int, Hashable]]
 
 @dataclass(frozen=True, slots=True)
 class ValueConflicts:
-    """The observations with more than one value. The field names are keys of the JSON report.
+    """The observations to which rows give different values. The field names are keys of the JSON report.
 
     Attributes:
         observations: Their number.
         example: The IRI of one of them.
         separating_columns: The columns in which their rows differ, or None if the rows were not compared.
+        files: The files of the example's first row and of its last row, which wins. Empty if all values are kept.
     """
 
     observations: int
     example: str
     separating_columns: tuple[str, ...] | None = None
+    files: tuple[str, ...] = ()
 
     @classmethod
-    def from_subject(cls, observations: int, subject: str) -> ValueConflicts:
+    def from_subject(cls, observations: int, subject: str, *files: str) -> ValueConflicts:
         """Create conflicts whose example is an IRI in angle brackets, or a point's key and time in TSV."""
-        return cls(observations, " ".join(cell.strip("<>") for cell in subject.split("\t")))
+        return cls(observations, " ".join(cell.strip("<>") for cell in subject.split("\t")), files=files)
+
+    def name_files(self, sources: Iterable[MappingSource]) -> ValueConflicts:
+        """Return a copy with the paths of the user's files in place of the URIs that were read."""
+        files = tuple(map(display_path, self.files))
+        for source in sources:
+            files = tuple(map(source.origins.restore_names, files))
+        return replace(self, files=files)
 
     def describe(self, unused_columns: Sequence[str] = ()) -> str:
         """Return the warning for the user. `unused_columns` are suggested if the rows were not compared."""
@@ -52,9 +64,12 @@ class ValueConflicts:
                 'several tables, each below the name of its sensor, set `sensor = { column = "$title" }`. Otherwise '
                 "correct the file, because no column separates the rows."
             )
+        outcome = "Only the last row counts" if self.files else "All values are kept"
+        verdict = "The mapping is probably wrong."
+        if len(set(self.files)) > 1:
+            verdict = f"That is right if {self.files[1]} corrects {self.files[0]}. Otherwise the mapping is wrong."
         return (
-            f"{count} different values from different rows, so the mapping is probably wrong. {advice} "
-            f"An example is {self.example}"
+            f"{count} different values from different rows. {outcome}. {verdict} {advice} An example is {self.example}"
         )
 
 

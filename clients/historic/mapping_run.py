@@ -12,7 +12,7 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
-from triplewire.clients.historic.parts.merging import POINT_MERGER, QUAD_MERGER, RecordMerger
+from triplewire.clients.historic.parts.merging import POINT_MERGER, QUAD_MERGER, ReadingMerger, RecordMerger
 from triplewire.clients.historic.parts.omissions import OmissionCounter
 from triplewire.clients.historic.parts.output import MappingRunSettings, PartsManifest
 from triplewire.clients.historic.parts.parts import write_sorted_quad_records
@@ -65,6 +65,9 @@ def run_mapping(
         if isinstance(mapping, PointMapping):
             compiled.switch_to_points(mapping)
             merger = POINT_MERGER
+        elif plan.reading_prefixes:
+            compiled.add_row_order()
+            merger = ReadingMerger(plan)
         records = compiled.build_records(omissions.observe)
         output = write_sorted_quad_records(
             records, out, settings.part_file_settings, _map_sample_of_rows(compiled), merger
@@ -81,7 +84,9 @@ def run_mapping(
     output.remove_output_kind(REJECTED_ROWS_OUTPUT_KIND)  # The quarantine has them now.
     settings.rejected_row_limit.check(report)
     PartsManifest.for_mapping(output.parts, plan, merger.part_format).write(output.folder)
-    return replace(omissions.add_to_report(report), conflicts=add_separating_columns(report.conflicts, plan))
+    sources = [table.mapping_source for table in compiled.tables.values()]
+    conflicts = report.conflicts and add_separating_columns(report.conflicts.name_files(sources), plan)
+    return replace(omissions.add_to_report(report), conflicts=conflicts)
 
 
 def _map_sample_of_rows(compiled: CompiledMapping) -> PartitioningSample | None:
@@ -145,19 +150,27 @@ def preview_mapping(
             quads += [line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)]
         preview = MappingPreview(tuple(quads), tuple(rejected.values()), compiled.notes)
         if count_readings and sum(table.estimated_bytes for table in compiled.tables.values()) <= _MAX_COUNTED_BYTES:
-            return _add_reading_counts(preview, compiled)
+            return _add_reading_counts(preview, compiled, mapping)
     return preview
 
 
-def _add_reading_counts(preview: MappingPreview, compiled: CompiledMapping) -> MappingPreview:
+def _add_reading_counts(preview: MappingPreview, compiled: CompiledMapping, mapping: MappingPlan) -> MappingPreview:
     values = F.explode(F.regexp_extract_all(QUADS_COLUMN, F.lit(f"> <{SOSA}hasSimpleResult> ([^\\n]*)"), 1))
-    results = compiled.build_records().select(SUBJECT_COLUMN, values.alias("value"))
-    counts = results.groupBy(SUBJECT_COLUMN).agg(F.count_distinct("value").alias("values"))
-    conflicting = F.when(F.col("values") > 1, F.col(SUBJECT_COLUMN))
-    ((readings, conflicts, example),) = counts.agg(F.sum("values"), F.count(conflicting), F.min(conflicting)).collect()
-    return replace(
-        preview, total_readings=readings or 0, conflicts=ValueConflicts(conflicts, example[1:-1]) if conflicts else None
+    total = F.sum("values")
+    files = []
+    if mapping.reading_prefixes:
+        compiled.add_row_order()
+        total = F.count("*")
+        files = [F.min(FILE_URI_COLUMN), F.max(FILE_URI_COLUMN)]
+    results = compiled.build_records().withColumn("value", values)
+    counts = results.groupBy(SUBJECT_COLUMN).agg(
+        F.count_distinct("value").alias("values"), F.concat_ws("\n", SUBJECT_COLUMN, *files).alias("conflict")
     )
+    conflicting = F.when(F.col("values") > 1, F.col("conflict"))
+    ((readings, count, example),) = counts.agg(total, F.count(conflicting), F.min(conflicting)).collect()
+    sources = [table.mapping_source for table in compiled.tables.values()]
+    conflicts = ValueConflicts.from_subject(count, *example.split("\n")).name_files(sources) if count else None
+    return replace(preview, total_readings=readings or 0, conflicts=conflicts)
 
 
 def _merge_rejection(rows: dict[tuple[object, ...], dict[str, Any]], rejection: dict[str, Any]) -> None:

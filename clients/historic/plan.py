@@ -396,11 +396,17 @@ class MappingPlan:
     """A parsed mapping: the sources to read, and the rules that turn their rows into quads.
 
     A row that a rule rejects is written to a separate folder, the quarantine.
+
+    `reading_prefixes` are the starts of the terms of a short mapping's observations and of their quantities. In each
+    graph, an import keeps only the last row of such an observation, with that row's quantity or none. Other subjects
+    get the quads of all rows, as RML demands.
     """
 
     sources: tuple[MappingSource, ...]
     rules: tuple[QuadMappingRule, ...]
     base_iri: str = "http://localhost/"
+    # The rules imply this field, so the `repr` identifies the plan without it.
+    reading_prefixes: tuple[str, ...] = field(default=(), repr=False)
 
 
 def list_optional_fields(mapping: MappingPlan, source_name: str) -> list[SourceFieldReference]:

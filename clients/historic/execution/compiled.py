@@ -84,6 +84,10 @@ class CompiledMapping:
                 passed_columns=ROW_ORDER_COLUMNS,
             )
 
+    def add_row_order(self) -> None:
+        """Give each record the position of its row. That is null for the quads of joins and of RDF sources."""
+        self._rows = {name: replace(rows, passed_columns=ROW_ORDER_COLUMNS) for name, rows in self._rows.items()}
+
     def build_records(self, prepare: Callable[[SourceTable], SourceTable] = lambda table: table) -> DataFrame:
         """Return one frame with the quads by subject and the rejected rows of all sources.
 
@@ -97,7 +101,7 @@ class CompiledMapping:
                 frames += build_joined_quad_records(
                     replace(self._rows[name], source_table=prepared), self.tables, self._base_iri
                 )
-        return reduce(lambda left, right: left.unionByName(right), frames)
+        return reduce(lambda left, right: left.unionByName(right, allowMissingColumns=True), frames)
 
     def build_records_without_joins(self, table: SourceTable) -> DataFrame:
         """Return the records of `table`, which has some or all of the rows of one of `tables`."""

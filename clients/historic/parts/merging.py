@@ -5,9 +5,10 @@ A merged record keeps the columns that the report reads, and gains those that ar
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, Protocol
 
-from pyspark.sql import Column, DataFrame, GroupedData
+from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.records import (
@@ -23,9 +24,10 @@ from triplewire.clients.historic.execution.records import (
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
 )
-from triplewire.clients.historic.lexical import SOSA_SIMPLE_RESULT
+from triplewire.clients.historic.lexical import SOSA_RESULT, SOSA_SIMPLE_RESULT
 from triplewire.clients.historic.part_files import NQUADS_FORMAT, POINTS_FORMAT
-from triplewire.clients.historic.sources.table import ROW_ORDER_COLUMNS
+from triplewire.clients.historic.plan import ConstantTerm, MappingPlan
+from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_ORDER_COLUMNS
 
 TEXT_COLUMN: Final = "text"
 """The subject's lines, separated by line feeds."""
@@ -33,21 +35,30 @@ LINE_COUNT_COLUMN: Final = "lines"
 DUPLICATE_COUNT_COLUMN: Final = "duplicates"
 """The number of quads or points that the merge dropped."""
 CONFLICT_COLUMN: Final = "conflict"
-"""The subject if several rows give it different results, and null otherwise."""
+"""The subject if several rows give it different results, and null otherwise.
+
+If the last row has won, two further lines have the files of the first row and of the last.
+"""
+_GRAPHS_COLUMN: Final = "graphs"
 
 
 class RecordMerger(Protocol):
     """The steps of writing parts that depend on what the records hold."""
 
     part_format: str
-    keeps_all_lines: bool
-    """Whether a subject's lines are held in memory, so that a very large subject must be split."""
+
+    def keeps_all_lines(self, subject: str) -> bool:
+        """Return whether all lines of a subject are held in memory, so that it must be split if it is very large."""
 
     def measure_record(self) -> Column:
         """Return the number of bytes that a record would take in a part."""
 
-    def merge(self, records: GroupedData) -> DataFrame:
-        """Return one merged record for each group."""
+    def prepare(self, records: DataFrame) -> DataFrame:
+        """Return the records to sort. By default, these are `records`."""
+        return records
+
+    def merge(self, records: DataFrame, keys: Sequence[str]) -> DataFrame:
+        """Return one merged record for each value of `keys`, which start with the partition and the subject."""
 
 
 def aggregate_report_columns() -> list[Column]:
@@ -60,21 +71,27 @@ def aggregate_report_columns() -> list[Column]:
     ]
 
 
-class QuadMerger:
+class QuadMerger(RecordMerger):
     """A `RecordMerger` that keeps all distinct quads, in byte order."""
 
     part_format = NQUADS_FORMAT
-    keeps_all_lines = True
+
+    def keeps_all_lines(self, subject: str) -> bool:
+        """Return true for every subject."""
+        return True
 
     def measure_record(self) -> Column:
         """Return the size of a record's quads."""
         return F.octet_length(QUADS_COLUMN) + 1
 
-    def merge(self, records: GroupedData) -> DataFrame:
-        """Merge the quads of each group. They are sorted again only if the records differ."""
-        groups = records.agg(
+    def merge(self, records: DataFrame, keys: Sequence[str], *aggregates: Column) -> DataFrame:
+        """Merge the quads of each group, and add `aggregates`. The quads are sorted again only if records differ."""
+        groups = records.groupBy(*keys).agg(
+            *aggregates,
             F.collect_set(QUADS_COLUMN).alias("variants"),
-            F.max(QUAD_COUNT_COLUMN).alias(QUAD_COUNT_COLUMN),
+            F.max(F.when(F.col(QUADS_COLUMN).isNotNull(), F.col(QUAD_COUNT_COLUMN)).otherwise(0)).alias(
+                QUAD_COUNT_COLUMN
+            ),
             F.sum(F.col(QUAD_COUNT_COLUMN) + F.coalesce(REPEATED_QUAD_COUNT_COLUMN, F.lit(0))).alias("total"),
             *aggregate_report_columns(),
         )
@@ -93,32 +110,102 @@ class QuadMerger:
         )
 
 
-class PointMerger:
+class ReadingMerger(QuadMerger):
+    """A `QuadMerger` that keeps only the last row of each of a plan's readings. The records need their row's position.
+
+    An observation and its quantity are merged apart, but choose the same row. For that, a row that gives an observation
+    no quantity gets an empty record for the quantity.
+    """
+
+    def __init__(self, plan: MappingPlan) -> None:
+        self._plan = plan
+
+    def keeps_all_lines(self, subject: str) -> bool:
+        """Return whether a subject is neither an observation nor a quantity."""
+        return not subject.startswith(self._plan.reading_prefixes)
+
+    def prepare(self, records: DataFrame) -> DataFrame:
+        """Add the graphs of each record, and the empty records of quantities."""
+        graphs = F.lit("")
+        if any(rule.graph and not isinstance(rule.graph.expression, ConstantTerm) for rule in self._plan.rules):
+            line_ends = F.transform(F.split(QUADS_COLUMN, "\n"), lambda line: F.substring_index(line, " ", -2))
+            graphs = F.array_join(F.array_distinct(line_ends), "")
+        records = records.withColumn(_GRAPHS_COLUMN, graphs)
+        with_value, with_quantity = (
+            {
+                (rule.subject, rule.skip_if_null_fields)
+                for rule in self._plan.rules
+                if rule.predicate.expression == ConstantTerm(predicate[1:-1])
+            }
+            for predicate in (SOSA_SIMPLE_RESULT, SOSA_RESULT)
+        )
+        if not with_quantity or with_quantity == with_value:
+            return records
+        observation_prefix, quantity_prefix = self._plan.reading_prefixes
+        quantity = F.overlay(SUBJECT_COLUMN, F.lit(quantity_prefix), 1, len(observation_prefix))
+        values = {name: F.col(name) for name in (*ROW_ORDER_COLUMNS, _GRAPHS_COLUMN)}
+        values |= {SUBJECT_COLUMN: quantity, QUAD_COUNT_COLUMN: F.lit(0), SOURCE_ROW_COUNT_COLUMN: F.lit(0)}
+        empty = F.struct(*(F.lit(values.get(name)).alias(name) for name in records.columns))
+        lacks_quantity = F.col(IS_OBSERVATION_COLUMN) & ~F.col(QUADS_COLUMN).contains(f"> {SOSA_RESULT} <")
+        record = F.struct(*records.columns)
+        return records.select(F.inline(F.when(lacks_quantity, F.array(record, empty)).otherwise(F.array(record))))
+
+    def merge(self, records: DataFrame, keys: Sequence[str], *aggregates: Column) -> DataFrame:
+        """Empty the records that a later row replaces, and merge the others. The window needs no further sort."""
+        subject = F.col(SUBJECT_COLUMN)
+        observation_prefix, quantity_prefix = self._plan.reading_prefixes
+        is_reading = subject.startswith(observation_prefix) | subject.startswith(quantity_prefix)
+        latest_first = Window.partitionBy(*keys, _GRAPHS_COLUMN).orderBy(*map(F.desc, ROW_ORDER_COLUMNS))
+        ranked = records.withColumn("rank", F.rank().over(latest_first))
+        is_replaced = (F.col("rank") > 1) & is_reading
+        result_line = F.regexp_substr(QUADS_COLUMN, F.lit(f"> {SOSA_SIMPLE_RESULT} [^\n]*"))
+        emptied = {name: F.when(~is_replaced, F.col(name)) for name in (QUADS_COLUMN, MINIMUM_COLUMN, MAXIMUM_COLUMN)}
+        merged = super().merge(
+            ranked.withColumns(emptied | {"old": F.when(is_replaced, result_line)}),
+            keys,
+            *aggregates,
+            F.min("old").alias("least"),
+            F.max("old").alias("greatest"),
+            F.min(FILE_URI_COLUMN).alias("first_file"),
+            F.max(FILE_URI_COLUMN).alias("last_file"),
+        )
+        text = F.col(TEXT_COLUMN)
+        has_changed = F.col("least").isNotNull() & ~(text.contains(F.col("least")) & text.contains(F.col("greatest")))
+        conflict = F.when(has_changed, F.concat_ws("\n", subject, "first_file", "last_file"))
+        return merged.withColumn(CONFLICT_COLUMN, conflict.otherwise(F.col(CONFLICT_COLUMN)))
+
+
+class PointMerger(RecordMerger):
     """A `RecordMerger` that keeps the value of the last row for each key and time."""
 
     part_format = POINTS_FORMAT
-    keeps_all_lines = False
+
+    def keeps_all_lines(self, subject: str) -> bool:
+        """Return false, because a point has one line."""
+        return False
 
     def measure_record(self) -> Column:
         """Return the size of a point's line."""
         return F.octet_length(SUBJECT_COLUMN) + F.octet_length(QUADS_COLUMN) + 2
 
-    def merge(self, records: GroupedData) -> DataFrame:
+    def merge(self, records: DataFrame, keys: Sequence[str]) -> DataFrame:
         """Choose the point of each group."""
-        groups = records.agg(
+        groups = records.groupBy(*keys).agg(
+            F.min(FILE_URI_COLUMN).alias("first_file"),
             F.max(F.struct(*ROW_ORDER_COLUMNS, QUADS_COLUMN, MAXIMUM_COLUMN)).alias("last"),
             (F.min(QUADS_COLUMN) != F.max(QUADS_COLUMN)).alias("values_differ"),
             (F.count("*") - 1).alias(DUPLICATE_COUNT_COLUMN),
             *aggregate_report_columns(),
         )
         last = F.col("last")
+        conflict = F.concat_ws("\n", SUBJECT_COLUMN, "first_file", last[FILE_URI_COLUMN])
         return groups.withColumns(
             {
                 TEXT_COLUMN: F.concat(SUBJECT_COLUMN, F.lit("\t"), last[QUADS_COLUMN]),
                 LINE_COUNT_COLUMN: F.lit(1),
                 MINIMUM_COLUMN: last[MAXIMUM_COLUMN],
                 MAXIMUM_COLUMN: last[MAXIMUM_COLUMN],
-                CONFLICT_COLUMN: F.when(F.col("values_differ"), F.col(SUBJECT_COLUMN)),
+                CONFLICT_COLUMN: F.when(F.col("values_differ"), conflict),
             }
         )
 

@@ -91,9 +91,10 @@ def write_sorted_quad_records(
     )
     merged = sort_and_merge_records(records, partitioning, merger)
     is_rejected = F.col(SUBJECT_COLUMN).startswith("{")  # This is null for the rows without quads.
+    has_lines = ~is_rejected & F.col(TEXT_COLUMN).isNotNull()
     lines = merged.select(
         F.when(is_rejected, F.col(SUBJECT_COLUMN)).otherwise(F.col(TEXT_COLUMN)).alias("value"),
-        F.when(is_rejected, REJECTED_ROWS_OUTPUT_KIND).when(~is_rejected, PARTS_OUTPUT_KIND).alias("kind"),
+        F.when(is_rejected, REJECTED_ROWS_OUTPUT_KIND).when(has_lines, PARTS_OUTPUT_KIND).alias("kind"),
         *list_summary_columns(merged),
     )
     kind = F.col("kind")

@@ -80,7 +80,7 @@ class MappingReport:
     Attributes:
         rejected: Number of rejected rows.
         reasons: Number of rows for each rejection reason. A row can have several reasons.
-        duplicates: Number of quads that were produced again, or of points that a later row replaced.
+        duplicates: Number of quads that were produced again, and of quads or points that a later row replaced.
         observations: Number of subjects of type sosa:Observation.
         sensors: The sensors with the most observations, at most `MAX_REPORTED_SENSORS`.
         sensor_count: Number of all sensors.
@@ -163,10 +163,7 @@ class MappingReport:
         lines += self._format_checks()
         lines += [f"note           {note}" for note in self.notes]
         if self.conflicts is not None:
-            outcome = (
-                "The dataset gets all values." if self.points is None else "The history gets the value of the last row."
-            )
-            lines += ["", f"WARNING: {self.conflicts.describe(self.unused_columns)}", outcome, ""]
+            lines += ["", f"WARNING: {self.conflicts.describe(self.unused_columns)}", ""]
         return "\n".join(lines)
 
     def _format_checks(self) -> list[str]:

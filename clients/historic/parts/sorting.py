@@ -105,11 +105,13 @@ def choose_partitioning_from_sample(
     if sampled_bytes / fraction > _MIN_BYTES_WORTH_PARTITIONING * cores:
         part_count = max(part_count, cores)
     large_subjects = sorted(
-        subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS
+        subject
+        for subject, hashes in hashes_by_subject.items()
+        if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS and merger.keeps_all_lines(subject)
     )
     return SubjectRangePartitioning(
         _choose_partition_boundaries(sorted(subjects), min(part_count, MAX_PART_FILES)),
-        large_subjects if merger.keeps_all_lines else (),
+        large_subjects,
     )
 
 
@@ -140,7 +142,7 @@ def sort_and_merge_records(
     records: DataFrame, partitioning: SubjectRangePartitioning, merger: RecordMerger
 ) -> DataFrame:
     """Return the merged records in byte order, with one partition for each part, and a last one for rejected rows."""
-    records, extra_keys = _split_oversized_subjects(records, partitioning)
+    records, extra_keys = _split_oversized_subjects(merger.prepare(records), partitioning)
     subject = F.col(SUBJECT_COLUMN)
     partition_count = len(partitioning.boundary_subjects) + 2
     number = F.when(subject.startswith("{"), partition_count - 1).otherwise(
@@ -149,7 +151,7 @@ def sort_and_merge_records(
     partition_keys = F.from_json(F.lit(str(find_partition_keys(partition_count))), "array<int>")
     keyed = records.withColumn(_PARTITION_KEY_COLUMN, F.get(partition_keys, number))
     keys = [_PARTITION_KEY_COLUMN, SUBJECT_COLUMN, *extra_keys]
-    merged = merger.merge(keyed.repartition(partition_count, _PARTITION_KEY_COLUMN).groupBy(*keys))
+    merged = merger.merge(keyed.repartition(partition_count, _PARTITION_KEY_COLUMN), keys)
     # The aggregation already produces this order, so this sort is free.
     return merged.sortWithinPartitions(*keys)
 
@@ -192,7 +194,8 @@ def _split_oversized_subjects(
         rows = F.when(number == 0, F.col(SOURCE_ROW_COUNT_COLUMN)).otherwise(0)
         repeated = {REPEATED_QUAD_COUNT_COLUMN: F.when(number == 0, F.col(REPEATED_QUAD_COUNT_COLUMN))}
         record = SubjectQuadsColumns({**record_from_nquads_line(line).columns, **repeated})
-        return F.struct(*record.to_named_columns(rows), line.alias(NQUADS_LINE_COLUMN))
+        columns = record.to_named_columns(rows)
+        return F.struct(*columns, *records.columns[len(columns) :], line.alias(NQUADS_LINE_COLUMN))
 
     unsplit = F.array(F.struct(*records.columns, F.lit("").alias(NQUADS_LINE_COLUMN)))
     split_records = F.when(is_large, F.transform(F.split(QUADS_COLUMN, _LINE_SEPARATOR), line_to_record)).otherwise(

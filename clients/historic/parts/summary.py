@@ -115,7 +115,7 @@ def summarize_records(records: DataFrame) -> tuple[dict[int, tuple[int, int]], M
         )[:MAX_REPORTED_PROPERTIES],
         future=totals["future"],
         jumps=find_time_jumps(_parse_periods(observation.get["spans"])),
-        conflicts=ValueConflicts.from_subject(totals["conflicts"], totals[CONFLICT_COLUMN])
+        conflicts=ValueConflicts.from_subject(totals["conflicts"], *totals[CONFLICT_COLUMN].split("\n"))
         if totals["conflicts"]
         else None,
     )

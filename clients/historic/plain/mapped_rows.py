@@ -37,8 +37,12 @@ def check_rules(mapping: MappingPlan) -> None:
 
 
 def select_rows(rows: Iterable[SourceRow], mapper: SourceMapper, source: MappingSource) -> list[SourceRow]:
-    """Apply the source's `keep`, `drop` and `nulls`. A row that cannot be parsed stays, so that it is rejected."""
-    return [_apply_nulls(row, source) for row in rows if row.fault or mapper.accepts(row.cells)]
+    """Apply the source's `keep`, `drop` and `nulls`, and put the files into Spark's order.
+
+    A row that cannot be parsed stays, so that it is rejected.
+    """
+    selected_rows = [_apply_nulls(row, source) for row in rows if row.fault or mapper.accepts(row.cells)]
+    return sorted(selected_rows, key=lambda row: format_file_uri(row.file))
 
 
 def map_selected_rows(

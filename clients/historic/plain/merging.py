@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -31,6 +31,7 @@ from triplewire.clients.historic.parts.report import (
     SensorObservationSummary,
     find_time_jumps,
 )
+from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
 
 from .evaluation import Quad, format_quad
@@ -44,8 +45,8 @@ class RowMerger(Protocol):
 
     part_format: str
 
-    def add_row(self, quads: Iterable[Quad]) -> None:
-        """Add the quads of the next row."""
+    def add_row(self, quads: Iterable[Quad], file: str) -> None:
+        """Add the quads of the next row, which is in the file with the URI `file`."""
 
     def format_lines(self) -> Iterator[str]:
         """Yield the lines of the part in byte order, without line endings."""
@@ -55,24 +56,46 @@ class RowMerger(Protocol):
 
 
 class QuadMerger:
-    """A `RowMerger` that keeps all distinct quads."""
+    """A `RowMerger` that keeps all distinct quads, except that a reading keeps those of its last row."""
 
     part_format = NQUADS_FORMAT
 
-    def __init__(self) -> None:
+    def __init__(self, plan: MappingPlan) -> None:
+        self._reading_prefixes = plan.reading_prefixes
+        self._files_by_observation: dict[str, tuple[str, str]] = {}
+        self._replaced_observations: set[str] = set()
         self._quads_by_subject: dict[str, set[Quad]] = {}
         self._subjects_whose_rows_differ: set[str] = set()
         self._quad_count = 0
 
-    def add_row(self, quads: Iterable[Quad]) -> None:
+    def __contains__(self, quad: Quad) -> bool:
+        return quad in self._quads_by_subject.get(quad[0], ())
+
+    def add_row(self, quads: Iterable[Quad], file: str) -> None:
         """Add the quads of the next row."""
-        for subject, new_quads in _group_by_subject(quads).items():
+        groups = _group_by_subject(quads)
+        for subject, new_quads in groups.items():
+            if subject.startswith(self._reading_prefixes[:1]):
+                _extend_file_range(self._files_by_observation, subject, file)
+                if subject in self._quads_by_subject:
+                    self._drop_earlier_row(subject, new_quads)
+        for subject, new_quads in groups.items():
             self._quad_count += len(new_quads)
             distinct_quads = set(new_quads)
             all_quads = self._quads_by_subject.setdefault(subject, distinct_quads)
             if all_quads != distinct_quads:
                 all_quads |= distinct_quads
                 self._subjects_whose_rows_differ.add(subject)
+
+    def _drop_earlier_row(self, observation: str, new_quads: Sequence[Quad]) -> None:
+        """Remove an observation and its quantity from the graphs of `new_quads`."""
+        graphs = {quad[3:] for quad in new_quads}
+        for subject in (observation, self._reading_prefixes[1] + observation.removeprefix(self._reading_prefixes[0])):
+            for quad in self._quads_by_subject.pop(subject, ()):
+                if quad[3:] not in graphs:
+                    self._quads_by_subject.setdefault(subject, set()).add(quad)
+                elif quad[1] == SOSA_SIMPLE_RESULT and quad not in new_quads:
+                    self._replaced_observations.add(observation)
 
     def format_lines(self) -> Iterator[str]:
         """Yield the lines of N-Quads."""
@@ -81,11 +104,12 @@ class QuadMerger:
 
     def summarize(self) -> MappingReport:
         """Return the figures of all subjects."""
-        conflicts = {
-            subject
+        conflicts: dict[str, tuple[str, ...]] = {
+            subject: ()
             for subject in self._subjects_whose_rows_differ
-            if sum(quad[1] == SOSA_SIMPLE_RESULT for quad in self._quads_by_subject[subject]) > 1
+            if sum(quad[1] == SOSA_SIMPLE_RESULT for quad in self._quads_by_subject.get(subject, ())) > 1
         }
+        conflicts |= {subject: self._files_by_observation[subject] for subject in self._replaced_observations}
         subjects = self._quads_by_subject.values()
         return _summarize(list(map(_read_figures, subjects)), self._quad_count - sum(map(len, subjects)), conflicts)
 
@@ -98,13 +122,15 @@ class PointMerger:
     def __init__(self, mapping: PointMapping) -> None:
         self._key_predicates = [f"<{predicate}>" for predicate in mapping.key_predicates]
         self._points: dict[str, tuple[str, _SubjectFigures]] = {}
+        self._files_by_point: dict[str, tuple[str, str]] = {}
         self._conflicts: set[str] = set()
         self._point_count = 0
 
-    def add_row(self, quads: Iterable[Quad]) -> None:
+    def add_row(self, quads: Iterable[Quad], file: str) -> None:
         """Add the points of the next row. If the row itself repeats a point, the greatest text wins, as on Spark."""
         for key_and_time, value, point_quads in sorted(self._extract_points(quads)):
             self._point_count += 1
+            _extend_file_range(self._files_by_point, key_and_time, file)
             if key_and_time in self._points and self._points[key_and_time][0] != value:
                 self._conflicts.add(key_and_time)
             self._points[key_and_time] = value, _read_figures(point_quads)
@@ -130,7 +156,13 @@ class PointMerger:
     def summarize(self) -> MappingReport:
         """Return the figures of all points."""
         points = [figures for _, figures in self._points.values()]
-        return _summarize(points, self._point_count - len(points), self._conflicts)
+        conflicts = {point: self._files_by_point[point] for point in self._conflicts}
+        return _summarize(points, self._point_count - len(points), conflicts)
+
+
+def _extend_file_range(ranges: dict[str, tuple[str, str]], key: str, file: str) -> None:
+    """Keep the first and the last file that have a row for `key`."""
+    ranges[key] = (ranges[key][0] if key in ranges else file, file)
 
 
 def _group_by_subject(quads: Iterable[Quad]) -> dict[str, list[Quad]]:
@@ -178,7 +210,13 @@ def _read_text(term: str) -> str:
     return term.split('"')[1] if term.startswith('"') else ""
 
 
-def _summarize(subjects: Sequence[_SubjectFigures], duplicate_count: int, conflicts: set[str]) -> MappingReport:
+def _summarize(
+    subjects: Sequence[_SubjectFigures], duplicate_count: int, files_by_conflict: Mapping[str, Sequence[str]]
+) -> MappingReport:
+    conflicts = None
+    if files_by_conflict:
+        example = min(files_by_conflict)
+        conflicts = ValueConflicts.from_subject(len(files_by_conflict), example, *files_by_conflict[example])
     by_sensor = defaultdict(list)
     by_property = defaultdict(list)
     for subject in subjects:
@@ -203,7 +241,7 @@ def _summarize(subjects: Sequence[_SubjectFigures], duplicate_count: int, confli
         ),
         future=sum(time > now for time in times),
         jumps=find_time_jumps({int(time.timestamp() // JUMP_PERIOD_S) for time in times}),
-        conflicts=ValueConflicts.from_subject(len(conflicts), min(conflicts)) if conflicts else None,
+        conflicts=conflicts,
     )
 
 

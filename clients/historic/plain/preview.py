@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
@@ -31,6 +31,7 @@ from triplewire.clients.historic.sources.prepared import prepare_local_sources
 
 from .evaluation import Quad, SourceMapper
 from .mapped_rows import check_rules, map_selected_rows, select_rows
+from .merging import QuadMerger
 from .record_fields import flatten_record, format_cell, format_column_name
 from .rows import SourceReader, SourceRow
 
@@ -59,8 +60,8 @@ class ImportPreview:
     """The result of applying a mapping to its sources, or to their first rows.
 
     Attributes:
-        readings: The distinct readings of the checked rows, in the order of the files.
-        quads: The distinct quads of the checked rows, or only the first of them.
+        readings: The distinct readings of the checked rows that no later row replaces, in the order of the files.
+        quads: The distinct quads of those rows, or only the first of them.
         rejections: An explanation of each rejected row.
         is_complete: Whether all rows were checked.
         total_readings: The readings of all rows, which is an estimate if `is_estimate`, or None if that is unknown.
@@ -140,10 +141,10 @@ def map_all_rows(mapping: MappingPlan) -> ImportPreview:
     return preview_files(mapping, max_values=sys.maxsize, max_quads=sys.maxsize)
 
 
-def add_separating_columns(conflicts: ValueConflicts | None, mapping: MappingPlan) -> ValueConflicts | None:
+def add_separating_columns(conflicts: ValueConflicts, mapping: MappingPlan) -> ValueConflicts:
     """Compare the rows behind the conflicts of a run, if they are near the start of local files."""
     with suppress(HistoryError):
-        if conflicts is not None and (first_conflicts := preview_files(mapping).conflicts) is not None:
+        if (first_conflicts := preview_files(mapping).conflicts) is not None:
             return replace(conflicts, separating_columns=first_conflicts.separating_columns)
     return conflicts
 
@@ -160,21 +161,29 @@ def _add_source(
         is_complete = next(all_rows, None) is None
     preview.notes += reader.check_columns()
     rows = select_rows(rows, mapper, source)
-    readings: dict[Reading, None] = {}
-    values_by_observation: defaultdict[str, list[tuple[int, Hashable]]] = defaultdict(list)
+    merger = QuadMerger(mapping)
+    quads: list[Quad] = []
+    last_readings: dict[Hashable, list[Reading]] = {}
+    values_by_observation: defaultdict[tuple[str, ...], list[tuple[int, Hashable]]] = defaultdict(list)
     lines_by_thing: defaultdict[str, list[int]] = defaultdict(list)
     results = map_selected_rows(rows, mapping, source, preview.notes, source.origins.find_short_name)
     for index, (row, mapped) in enumerate(results):
         if mapped.reasons:
             cause = "; ".join(mapped.explanations) or ", ".join(sorted(mapped.reasons))
             preview.rejections.append(_describe_rejection(row, source, cause))
-        if len(preview.quads) < max_quads:
-            preview.quads += mapped.quads
+        if len(preview.quads) + len(quads) < max_quads:
+            quads += mapped.quads
+            merger.add_row(mapped.quads, "")
         if thing := next((quad[0] for quad in mapped.quads if quad[1] == _IN_REGISTER), None):
             lines_by_thing[thing].append(row.line)
+        row_readings: defaultdict[Hashable, list[Reading]] = defaultdict(list)
         for reading in extract_readings(mapped.quads):
-            readings[reading] = None
-            values_by_observation[reading.observation].append((index, reading.value))
+            key = (reading.observation, *mapped.quads[0][3:]) if mapping.reading_prefixes else (reading.observation,)
+            row_readings[key if mapping.reading_prefixes else reading].append(reading)
+            values_by_observation[key].append((index, reading.value))
+        last_readings |= row_readings
+    readings = dict.fromkeys(chain.from_iterable(last_readings.values()))
+    preview.quads += [quad for quad in quads if quad in merger]
     preview.notes += describe_repeated_things(lines_by_thing)
     preview.checked_rows += len(rows)
     preview.readings += readings
@@ -192,12 +201,12 @@ def _describe_rejection(row: SourceRow, source: MappingSource, cause: str) -> st
 
 
 def _find_conflicts(
-    values_by_observation: dict[str, list[tuple[int, Hashable]]],
+    values_by_observation: dict[tuple[str, ...], list[tuple[int, Hashable]]],
     rows: Sequence[SourceRow],
     mapping: MappingPlan,
     source: MappingSource,
 ) -> ValueConflicts | None:
-    groups = {iri: group for iri, group in values_by_observation.items() if select_conflicting_groups([group])}
+    groups = {key: group for key, group in values_by_observation.items() if select_conflicting_groups([group])}
     if not groups:
         return None
     value_columns = {
@@ -220,7 +229,9 @@ def _find_conflicts(
         key=lambda name: ("".join(columns[name]).isdigit(), len(set(columns[name]))),
     )
     separating, _ = find_separating_columns(list(groups.values()), {name: columns[name] for name in candidates})
-    return ValueConflicts(len(groups), next(iter(groups)), tuple(separating))
+    (example, *_), group = next(iter(groups.items()))
+    files = tuple(source.origins.find_short_name(rows[index].file) for index, _ in (group[0], group[-1]))
+    return ValueConflicts(len(groups), example, tuple(separating), files if mapping.reading_prefixes else ())
 
 
 def _are_readings_or_row_numbers(cells: Sequence[str]) -> bool:

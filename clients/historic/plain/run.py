@@ -75,7 +75,7 @@ def run_mapping_without_spark(
             raise SparkRequired(f"{path} is not a local folder")
     check_rules(plan)
     check_local_quarantine(to_local_path(quarantine))
-    merger: RowMerger = PointMerger(mapping) if isinstance(mapping, PointMapping) else QuadMerger()
+    merger: RowMerger = PointMerger(mapping) if isinstance(mapping, PointMapping) else QuadMerger(plan)
     with prepare_local_sources(plan) as unpacked:
         run = _Run(unpacked, merger)
         for source in unpacked.sources:
@@ -93,9 +93,8 @@ def run_mapping_without_spark(
     part = folder.write_part(f"{subfolder}/kind={PARTS_OUTPUT_KIND}/part-00000.txt{suffix}", merger.format_lines())
     parts = (part,) if part.lines else ()
     PartsManifest.for_mapping(parts, plan, merger.part_format).write(folder)
-    return replace(
-        report.with_parts(parts, merger.part_format), conflicts=add_separating_columns(report.conflicts, plan)
-    )
+    conflicts = report.conflicts and add_separating_columns(report.conflicts.name_files(unpacked.sources), plan)
+    return replace(report.with_parts(parts, merger.part_format), conflicts=conflicts)
 
 
 class _Run:
@@ -123,7 +122,7 @@ class _Run:
         self._row_count += len(rows)
         self._count_missing_cells(rows, mapper, source)
         for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, source.origins.find_original):
-            self._merger.add_row(mapped.quads)
+            self._merger.add_row(mapped.quads, format_file_uri(row.file))
             if mapped.reasons:
                 self.rejected_rows.append(
                     {
@@ -157,7 +156,7 @@ class _Run:
             self._unused_columns += [name for name in reader.column_names if name not in expected.names]
         selected_rows = select_rows(rows, mapper, source)
         self._filtered_count += len(rows) - len(selected_rows)
-        return sorted(selected_rows, key=lambda row: format_file_uri(row.file))
+        return selected_rows
 
     def _count_missing_cells(self, rows: Sequence[SourceRow], mapper: SourceMapper, source: MappingSource) -> None:
         fields = list_optional_fields(self._plan, source.name)

@@ -104,7 +104,9 @@ def parse_toml_mapping(values: dict[str, Any], path: Path) -> MappingPlan:
     description_sources, description_rules = _parse_description_sections(document, resolver, path.parent, register_iri)
     document.reject_unknown_keys()
     problems.raise_if_any()
-    return MappingPlan((source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base)
+    all_rules = tuple(dict.fromkeys([*rules, *description_rules]))
+    reading_prefixes = (f"<{base}observation/", f"<{base}result/") if rules else ()
+    return MappingPlan((source, *description_sources), all_rules, base, reading_prefixes)
 
 
 def _parse_register_iri(document: ConfigTable, resolver: ResourceIriResolver) -> str | None:

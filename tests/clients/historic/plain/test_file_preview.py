@@ -112,24 +112,24 @@ def test_json_decimal_keeps_its_digits_and_file_without_rows_gets_a_note(tmp_pat
     assert [note.partition(":")[0] for note in preview.notes] == [str(tmp_path / "in/b")]
 
 
-def test_import_names_the_column_that_separates_conflicting_rows_and_ranges_cover_all_values(spark, tmp_path):
+def test_import_names_the_column_that_separates_conflicting_rows_and_ranges_cover_the_last_rows(spark, tmp_path):
     (tmp_path / "data.csv").write_text(MERGING_FILE)
     report = run_mapping(spark, write_mapping(tmp_path), {}, str(tmp_path / "out"))
     assert (report.conflicts.observations, report.conflicts.separating_columns) == (1, ("room",))
-    assert (report.properties[0].minimum, report.properties[0].maximum) == (0, 98)
+    assert (report.properties[0].minimum, report.properties[0].maximum) == (5, 98)
     assert "WARNING" in report.to_text()
     assert (tmp_path / "out/manifest.json").exists()
 
 
 @pytest.mark.usefixtures("commands_share_session")
 def test_dry_run_counts_the_readings_and_conflicts_of_a_source_that_needs_spark(spark, tmp_path, capsys):
-    rows = [("2024-01-01", 646.57), ("2024-01-01", 2.0), ("2024-01-02", 3.0)]
+    rows = [("2024-01-01", 2.0), ("2024-01-01", 646.57), ("2024-01-02", 3.0)]
     spark.createDataFrame(rows, "t string, v double").write.orc(str(tmp_path / "data.orc"))
     write_mapping(tmp_path, "data.orc")
     assert cli.run(["import", "--mapping", str(tmp_path / "form.toml"), "--dry-run"]) == 0
     output = capsys.readouterr().err
     assert ["s", "p", "2024-01-01T00:00:00Z", "646.57", "kW"] in [line.split() for line in output.splitlines()]
-    assert "3 readings" in output
+    assert "2 readings" in output
     assert "WARNING: 1 observation" in output
 
 
@@ -140,12 +140,11 @@ def test_dry_run_shows_readings_and_warns_of_conflicts_without_spark(tmp_path):
     program = "import sys; sys.modules['pyspark'] = None; from triplewire.clients.cli import main; main()"
     command = [sys.executable, "-c", program, "import", "--mapping", "form.toml", "--dry-run"]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert [line.split() for line in result.stderr.splitlines()[:3]] == [
+    assert [line.split() for line in result.stderr.splitlines()[:2]] == [
         ["sensor", "property", "time", "value", "unit"],
-        ["s", "p", "2024-01-01T00:00:00Z", "0", "kW"],
         ["s", "p", "2024-01-01T00:00:00Z", "98", "kW"],
     ]
-    assert "3 readings" in result.stderr
+    assert "2 readings" in result.stderr
     assert "'room'" in result.stderr.partition("WARNING")[2]
     assert "hasSimpleResult" in result.stdout
 

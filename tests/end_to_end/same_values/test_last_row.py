@@ -1,0 +1,103 @@
+"""Within one import, the last row gives an observation its whole result: in both engines, and on the page."""
+
+from random import Random
+
+import pytest
+from pyoxigraph import RdfFormat, Store
+
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.plain.preview import map_all_rows
+
+MAPPING = """
+base = "http://e/"
+sensor = { column = "id" }
+graph = { template = "http://e/{site}" }
+source = { path = "in", format = "csv" }
+time = { column = "at" }
+observation = [
+  { property = "state", value = "v", datatype = "mixed", unit = { column = "unit" } },
+  { property = "count", value = "n" },
+]
+description = [{ sensor = { column = "id" }, label = "n" }]
+"""
+RESULTS_QUERY = """
+PREFIX s: <http://www.w3.org/ns/sosa/> PREFIX q: <http://qudt.org/schema/qudt/>
+SELECT ?g ?sensor ?time ?value ?number ?unit { GRAPH ?g {
+  ?o s:observedProperty <http://e/state> ; s:madeBySensor ?sensor ; s:resultTime ?time ; s:hasSimpleResult ?value
+  OPTIONAL { ?o s:hasResult [ q:numericValue ?number ; q:unit ?unit ] }
+} }
+"""
+
+
+def read_lines(folder):
+    return b"".join(NQuadsPartFiles(str(folder)).read_lines()).decode().splitlines()
+
+
+def write_folder(folder, rng):
+    """Write files whose rows overlap, and return the last result of each observation in each graph."""
+    (folder / "in").mkdir()
+    last_results = {}
+    for name in ("1.csv", "10.csv", "2.csv"):
+        lines = ["site,id,at,v,unit,n"]
+        for _ in range(40):
+            key = (rng.choice("xy"), rng.choice("abc"), f"2024-01-0{rng.randint(1, 6)}T00:00:00Z")
+            value, unit = rng.choice([("", "V"), ("idle", ""), ("3", ""), ("3", "V"), ("3", "W"), ("7", "V")])
+            lines.append(",".join((*key, value, unit, str(rng.randrange(3)))))
+            if value:
+                last_results[key] = (value, value if unit else "", unit)
+        (folder / "in" / name).write_text("\n".join(lines))
+    return last_results
+
+
+@pytest.mark.promise
+def test_last_row_gives_the_whole_result_in_each_graph(engine, tmp_path, monkeypatch):
+    # On Spark, the labels of a sensor are too many to merge in memory.
+    if hasattr(engine, "func"):
+        monkeypatch.setattr("triplewire.clients.historic.mapping_run.choose_sample_fraction", lambda _: 1.0)
+        monkeypatch.setattr("triplewire.clients.historic.parts.sorting._OVERSIZED_SUBJECT_MIN_RECORDS", 2)
+    last_results = write_folder(tmp_path, Random(1))
+    (tmp_path / "m.toml").write_text(MAPPING)
+    mapping = read_mapping(tmp_path / "m.toml")
+
+    engine(mapping, {}, str(tmp_path / "out"))
+
+    lines = read_lines(tmp_path / "out")
+    store = Store()
+    store.load("\n".join(lines), RdfFormat.N_QUADS)
+    rows = [tuple(term.value.rpartition("/")[2] if term else "" for term in row) for row in store.query(RESULTS_QUERY)]
+    assert sorted(rows) == sorted((*key, *result) for key, result in last_results.items())
+    assert sum("numericValue" in line for line in lines) == sum(bool(unit) for _, _, unit in last_results.values())
+    assert sum("#label" in line for line in lines) == 3 * 3
+    assert lines == sorted(f"{' '.join(quad)} ." for quad in map_all_rows(mapping).quads)
+
+
+def write_versions(folder, mapping_name, mapping):
+    (folder / "in").mkdir()
+    for name, value in (("2 validated.csv", 11.5), ("1 provisional.csv", 115)):
+        (folder / "in" / name).write_text(f"at,t\n2024-01-01,1\n2024-01-02,{value}\n")
+    (folder / mapping_name).write_text(mapping)
+    return read_mapping(folder / mapping_name)
+
+
+def test_warning_names_both_files(engine, tmp_path):
+    text = 'base = "http://e/"\nsensor = "s"\nsource = { path = "in", format = "csv" }\ntime = { column = "at" }\n'
+    mapping = write_versions(tmp_path, "m.toml", text + 'observation = [{ property = "t", value = "t" }]')
+
+    report = engine(mapping, {}, str(tmp_path / "out"))
+
+    files = (str(tmp_path / "in/1 provisional.csv"), str(tmp_path / "in/2 validated.csv"))
+    assert (report.conflicts.observations, report.conflicts.files) == (1, files)
+    assert all(file in report.to_text() for file in files)
+    assert (report.properties[0].minimum, report.properties[0].maximum) == (1, 11.5)
+    preview = map_all_rows(mapping)
+    assert (preview.total_readings, preview.conflicts.files) == (2, ("1 provisional.csv", "2 validated.csv"))
+
+
+def test_rml_keeps_the_values_of_all_rows(engine, tmp_path):
+    rule = "s: 'http://localhost/observation/$(at)', po: [['http://www.w3.org/ns/sosa/hasSimpleResult', '$(t)']]"
+    mapping = write_versions(tmp_path, "m.yml", f"mappings: {{m: {{sources: in~csv, {rule}}}}}")
+
+    report = engine(mapping, {}, str(tmp_path / "out"))
+
+    assert (report.quads, report.conflicts.observations, report.conflicts.files) == (3, 1, ())
