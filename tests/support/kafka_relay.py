@@ -25,12 +25,14 @@ class KafkaRelay:
         max_produce_bytes: Larger requests with records are lost, and never get a response. None loses no request.
         loading_count: The number of further requests for a group's offsets that find the coordinator still loading.
         is_down: Whether each request ends its connection, and gets no response.
+        largest_response_bytes: The size of the largest response so far.
     """
 
     def __init__(self, folder, overrides=""):
         self.max_produce_bytes = None
         self.loading_count = 0
         self.is_down = False
+        self.largest_response_bytes = 0
         self._kafka_port = free_port()
         relay = self
 
@@ -77,6 +79,7 @@ class KafkaRelay:
                     _write_frame(server, request)
                     if not (response := _read_frame(responses)):
                         return
+                self.largest_response_bytes = max(self.largest_response_bytes, len(response))
                 _write_frame(client, response)
 
 

@@ -3,8 +3,9 @@
 A producer that sets no key spreads the readings of one sensor over all partitions, and a rule can relate sensors with
 different keys. The consumer drains one partition after the other, which in a backlog would make most readings late.
 
-So a record is passed on only if each other partition has a later one waiting, or is known to have nothing more. A
-partition whose records do not arrive, as when it has no leader, is passed over after a moment.
+So a record is passed on only if each other partition has a later one waiting, or is known to have nothing more. On a
+slow link, the missing records arrive one partition after the other. If none of them arrives for `timeout_s`, as when
+a partition has no leader, the merge goes on without those partitions until they deliver again.
 """
 
 from __future__ import annotations
@@ -23,7 +24,11 @@ _POLL_TIMEOUT_MS = 1000
 class PartitionMerger:
     """The records that one consumer has fetched, but that the input has not yet read."""
 
-    def __init__(self) -> None:
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_ms = timeout_s * 1000
+        self._waited_ms = 0
+        self._awaited_partitions: list[TopicPartition] = []
+        self._stalled_partitions: set[TopicPartition] = set()
         self._queues: dict[TopicPartition, deque[Any]] = defaultdict(deque)
 
     async def read(self, consumer: AIOKafkaConsumer, known_ends: Mapping[int, int]) -> list[Any]:
@@ -33,9 +38,16 @@ class PartitionMerger:
             await self._fetch(consumer, empty, _POLL_TIMEOUT_MS if len(empty) == len(partitions) else 0)
         if not any(self._queues.values()):
             return []
-        while awaited := [each for each in empty if await self._has_unfetched_records(consumer, each, known_ends)]:
+        while awaited := [each for each in empty if await self._must_wait_for(consumer, each, known_ends)]:
+            if awaited != self._awaited_partitions:
+                self._awaited_partitions = awaited
+                self._waited_ms = 0
             if not await self._fetch(consumer, awaited, _POLL_TIMEOUT_MS):
-                break
+                self._waited_ms += _POLL_TIMEOUT_MS
+                if self._waited_ms < self._timeout_ms:
+                    return []
+                self._stalled_partitions.update(awaited)
+        self._awaited_partitions = []
         heads = [(queue[0].timestamp or 0, each) for each, queue in self._queues.items() if queue]
         heapq.heapify(heads)
         records: list[Any] = []
@@ -45,7 +57,7 @@ class PartitionMerger:
             records.append(queue.popleft())
             if queue:
                 heapq.heappush(heads, (queue[0].timestamp or 0, partition))
-            elif await self._has_unfetched_records(consumer, partition, known_ends):
+            elif await self._must_wait_for(consumer, partition, known_ends):
                 break
         return records
 
@@ -60,12 +72,13 @@ class PartitionMerger:
         )
         for partition, records in records_by_partition.items():
             self._queues[partition].extend(records)
+            self._stalled_partitions.discard(partition)
         return bool(records_by_partition)
 
-    async def _has_unfetched_records(
+    async def _must_wait_for(
         self, consumer: AIOKafkaConsumer, partition: TopicPartition, known_ends: Mapping[int, int]
     ) -> bool:
-        if self._queues[partition]:
+        if self._queues[partition] or partition in self._stalled_partitions:
             return False
         end = max(known_ends.get(partition.partition, 0), consumer.last_stable_offset(partition) or 0)
         return bool(await consumer.position(partition) < end)

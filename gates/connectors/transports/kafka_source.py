@@ -40,6 +40,7 @@ from .kafka_positions import OWN_COMMIT_METADATA, KafkaPositions, PartitionOffse
 log = logging.getLogger("triplewire.gates.connectors")
 
 _KAFKA_ERRORS = (KafkaError, TimeoutError, OSError)
+_MAX_FETCH_BYTES = 1024 * 1024  # other requests wait behind a fetch; Kafka still returns a larger record, alone
 _SURVEY_INTERVAL_S = 1.0
 _COMMIT_RETRY_DELAY_S = 1.0
 _COMMIT_REPEAT_INTERVAL_S = 60.0  # Kafka lets the offsets of a group without members expire
@@ -75,7 +76,7 @@ class KafkaSource:
         self._committed_offsets: dict[int, int] = {}
         self._offsets_to_catch_up: dict[int, int] | None = None
         self._backlog_tracker = KafkaBacklogTracker()
-        self._merger = PartitionMerger()
+        self._merger = PartitionMerger(self._timeout_s)
         self.has_caught_up = False
         self.last_error = ""
 
@@ -148,6 +149,7 @@ class KafkaSource:
             enable_auto_commit=False,
             auto_offset_reset="none",
             isolation_level="read_committed",
+            fetch_max_bytes=_MAX_FETCH_BYTES,
         )
         async with asyncio.timeout(self._timeout_s):
             await consumer.start()
@@ -182,7 +184,7 @@ class KafkaSource:
             await asyncio.gather(*self._tasks, return_exceptions=True)
         finally:
             self._tasks = []
-            self._merger = PartitionMerger()
+            self._merger = PartitionMerger(self._timeout_s)
             self._has_topic_changed = False
             self._unacknowledged_count = 0
             if consumer is not None:

@@ -8,7 +8,7 @@ import time
 
 import httpx
 import pytest
-from aiokafka import TopicPartition
+from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.admin import NewPartitions
 from support.kafka_topics import administer, create_topic, delete_records, produce, recreate_topic
 from support.numbered_readings import build_input_settings, fetch_readings, format_overrides
@@ -161,3 +161,19 @@ def test_next_writer_continues_exactly_after_a_kill(kafka, topic):
         wait_until(lambda: topic.read_group_offset() == count)
     finally:
         cluster.stop()
+
+
+@pytest.mark.promise
+async def test_backlog_arrives_in_bounded_fetches_also_with_a_record_above_the_bound(kafka_relay, connector, readings):
+    kafka = kafka_relay.kafka
+    await asyncio.to_thread(create_topic, kafka, "backlog", 6, {"max.message.bytes": "2000000"})
+    async with AIOKafkaProducer(bootstrap_servers=kafka.address, max_request_size=2_000_000) as producer:
+        for number in range(60):
+            padding = [("padding", bytes(1_500_000 if number == 31 else 100_000))]
+            await producer.send_and_wait("backlog", b"%d" % number, partition=number % 6, headers=padding)
+    settings = build_input_settings(f"kafka://{kafka_relay.address}/backlog")
+    settings |= {"update": "INSERT DATA { [] <urn:n> ?n }", "bindings": {"n": "$body"}}
+    async with connector("inputs", **settings) as health:
+        await until(lambda: health()["taken"] >= 60)
+    assert await readings() == list(range(60))
+    assert kafka_relay.largest_response_bytes < 2_000_000
