@@ -155,13 +155,15 @@ class _AsyncRoutingTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         proxy, pool = self._routes.choose(request.url)
-        if proxy is None:
-            return await pool.handle_async_request(request)
         try:
             response = await pool.handle_async_request(request)
+        except ssl.SSLError as error:  # httpx lets it pass after the handshake, where TLS 1.3 refuses a certificate
+            raise httpx.NetworkError(str(error)) from error
         except httpx.TransportError as error:
+            if proxy is None:
+                raise
             raise _name_proxy_in_error(proxy, error) from error
-        if response.status_code == httpx.codes.PROXY_AUTHENTICATION_REQUIRED:
+        if proxy is not None and response.status_code == httpx.codes.PROXY_AUTHENTICATION_REQUIRED:
             await response.aclose()
             raise httpx.ConnectError(proxy.describe_failure(_LOGIN_REFUSAL))
         return response

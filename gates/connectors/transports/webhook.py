@@ -11,6 +11,7 @@ import base64
 import binascii
 import hmac
 import re
+import ssl
 import time
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
@@ -146,7 +147,7 @@ class WebhookSink:
                 self._http_client.stream("POST", url, content=body, headers=headers) as response,
             ):
                 text = await _read_response_text(response)
-        except (httpx.HTTPError, TimeoutError) as error:
+        except (httpx.HTTPError, TimeoutError, ssl.SSLError) as error:
             self._first_not_found_at = None
             # Some servers close the connection in the middle of a body that is too large.
             was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
