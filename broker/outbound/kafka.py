@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.client import CoordinationType
-from aiokafka.conn import create_conn
+from aiokafka.conn import AIOKafkaConnection, create_conn
 from aiokafka.consumer.fetcher import PartitionRecords
 from aiokafka.errors import (
     GroupAuthorizationFailedError,
@@ -32,7 +32,7 @@ from aiokafka.structs import OffsetAndMetadata
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.config.topic_address import TopicAddress
 
-from .server_login import load_tls_context, read_password
+from .server_login import RenewingPassword, load_tls_context
 
 # aiokafka logs every step, and logs an unreachable cluster every second.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
@@ -50,6 +50,33 @@ def _contains_abort_marker(_: object, control_batch: Any) -> bool:
 
 # aiokafka's own method raises an error for an empty batch, so that no consumer could ever read past it.
 PartitionRecords._contains_abort_marker = _contains_abort_marker  # noqa: SLF001
+
+
+def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
+    """Send a request, and return an awaitable for its response that does not time out while bytes are arriving."""
+    waiting = _send_with_total_timeout(connection, request, expect_response)
+    if not expect_response:
+        return waiting
+    waiting.close()
+    *_, response = connection._requests[-1]  # noqa: SLF001
+    return _wait_for_response(response, connection._reader._buffer, connection._request_timeout)  # noqa: SLF001
+
+
+async def _wait_for_response(response: asyncio.Future[Any], received: bytearray, timeout_s: float) -> Any:
+    try:
+        while not response.done():
+            previous_size = len(received)
+            await asyncio.wait({response}, timeout=timeout_s)
+            if not response.done() and len(received) == previous_size:
+                raise TimeoutError
+        return response.result()
+    finally:
+        response.cancel()
+
+
+# aiokafka's own timeout covers the whole response, so on a slow link it would request a large record again forever.
+_send_with_total_timeout = AIOKafkaConnection.send
+AIOKafkaConnection.send = _send
 
 
 class RequiredAcls(NamedTuple):
@@ -99,7 +126,6 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
     if config.sasl == "OAUTHBEARER":
         from .kafka_oauth import KafkaTokenProvider
 
-        read_password(path, config)  # reports a missing file at the start
         options |= {
             "sasl_mechanism": config.sasl,
             "sasl_oauth_token_provider": KafkaTokenProvider(path, config, address.user),
@@ -108,7 +134,7 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
         options |= {
             "sasl_mechanism": config.sasl,
             "sasl_plain_username": address.user,
-            "sasl_plain_password": read_password(path, config),
+            "sasl_plain_password": RenewingPassword(path, config) if config.secret else None,
         }
     sasl_prefix = "SASL_" if "sasl_mechanism" in options else ""
     return {**options, "security_protocol": f"{sasl_prefix}{'SSL' if address.is_tls else 'PLAINTEXT'}"}

@@ -10,10 +10,9 @@ from aiokafka.abc import AbstractTokenProvider
 from aiokafka.errors import AuthenticationFailedError, KafkaConnectionError
 
 from triplewire.broker.config.connectors import ServerLogin
-from triplewire.broker.errors import ConfigError
 
 from .http import create_async_http_client
-from .server_login import read_password
+from .server_login import RenewingPassword
 
 _DEFAULT_TOKEN_LIFETIME_S = 60.0
 _REFUSAL_STATUSES = frozenset({400, 401, 403})
@@ -26,15 +25,13 @@ class KafkaTokenProvider(AbstractTokenProvider):  # type: ignore[misc]  # aiokaf
         self._path = path
         self._config = config
         self._client_id = client_id
+        self._secret = RenewingPassword(path, config)
         self._token = ""
         self._renew_at = 0.0
 
     async def token(self) -> str:
         """Return the token for a new connection. Errors are raised as `KafkaError`, which aiokafka handles."""
-        try:
-            secret = read_password(self._path, self._config) or ""
-        except ConfigError as error:
-            raise KafkaConnectionError(str(error)) from error
+        secret = str(self._secret)
         if not self._config.token_url:
             return secret
         if time.monotonic() >= self._renew_at:

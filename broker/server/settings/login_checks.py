@@ -12,6 +12,7 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ClientError, ConfigError, InvalidSetting, StoreError
 from triplewire.broker.model.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.runtime.tls import check_authority_file
 from triplewire.gates.tls import create_server_context
 
 if TYPE_CHECKING:
@@ -81,15 +82,19 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
     if security.provider:
         with problems.collect():
             IdentityProviderKeyCache(security)
+            _check_authority_file("security.provider_ca", security.provider_ca)  # the cache accepts an earlier version
 
 
 def _check_kafka_login(config: Config) -> None:
     try:
         from triplewire.broker.outbound.kafka import client_options
+        from triplewire.broker.outbound.server_login import read_password
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
     journal = config.journal
     client_options("journal", journal, TopicAddress.from_kafka_journal_settings(journal.kafka, journal.topic))
+    if journal.sasl != "OAUTHBEARER" and read_password("journal", journal) == "":
+        raise InvalidSetting("journal.secret", "the first line of the file is empty")
 
 
 def _check_remote_store_login(config: Config) -> None:
@@ -102,9 +107,7 @@ def _check_remote_store_login(config: Config) -> None:
 
 
 def _check_authority_file(setting: str, file: str) -> None:
-    from triplewire.broker.runtime.tls import client_context
-
     try:
-        client_context(file)
+        check_authority_file(file)
     except ClientError as error:
         raise InvalidSetting(setting, str(error)) from error

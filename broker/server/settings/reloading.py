@@ -52,6 +52,7 @@ class SettingsReloader:
         self._stream_queries = _load_stream_queries(applier.settings.config)
         self._start_config = applier.settings.config
         self._credential_digests = _digest_credentials(self._start_config)  # as of the last applied reload
+        self._cluster_key_digest = digest_file(self._start_config.security.cluster_key)
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
         self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
@@ -165,6 +166,8 @@ class SettingsReloader:
         queries = _load_stream_queries(config)
         report.needs_restart += [name for name, query in queries.items() if query != self._stream_queries[name]]
         report.needs_restart += _list_settings_with_new_prefix(self._start_config, config.sparql.prefixes)
+        if digest_file(config.security.cluster_key) != self._cluster_key_digest:
+            report.needs_restart.append("security.cluster_key")
         return settings, contents
 
 

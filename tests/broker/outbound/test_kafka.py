@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.conn import SaslPlainAuthenticator, ScramAuthenticator, create_conn
 from aiokafka.consumer.fetcher import READ_COMMITTED, PartitionRecords
 from aiokafka.consumer.group_coordinator import GroupCoordinator
 from aiokafka.errors import CoordinatorLoadInProgressError, GroupAuthorizationFailedError, TopicAuthorizationFailedError
@@ -18,7 +19,10 @@ from aiokafka.protocol.commit import OffsetFetchResponse_v3
 from aiokafka.record.memory_records import MemoryRecords
 from support.cancellation import assert_closing_can_be_cancelled
 
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.outbound.kafka import (
+    client_options,
     close_admin,
     close_consumer,
     close_producer,
@@ -103,6 +107,35 @@ def test_consumer_passes_a_control_batch_without_records():
     batch = MemoryRecords(struct.pack(">qiibIhiqqqhii", *header))
     records = PartitionRecords(PARTITION, batch, [], offset, None, None, False, READ_COMMITTED)
     assert (list(records), records.next_fetch_offset) == ([], offset + 1)
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+async def test_request_times_out_only_when_its_response_stops_arriving(is_complete):
+    async def respond_slowly(reader, writer):
+        request = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        response = struct.pack(">i4shi", 10, request[4:8], 0, 0)  # to ApiVersions, with no error and no versions
+        with contextlib.closing(writer):
+            for byte in response if is_complete else response[:-1]:
+                writer.write(bytes([byte]))
+                await asyncio.sleep(0.02)
+            await reader.read()
+
+    async with await asyncio.start_server(respond_slowly, "127.0.0.1", 0) as server:
+        with contextlib.nullcontext() if is_complete else pytest.raises(TimeoutError):
+            connection = await create_conn(*server.sockets[0].getsockname(), request_timeout_ms=200)
+            connection.close()
+
+
+async def test_each_login_uses_the_last_usable_password(tmp_path):
+    secret = tmp_path / "secret"
+    secret.write_text("old")
+    address = TopicAddress.from_kafka_journal_settings("kafka://user@127.0.0.1:1", "t")
+    password = client_options("journal", JournalConfig(secret=str(secret)), address)["sasl_plain_password"]
+    login = {"loop": asyncio.get_running_loop(), "sasl_plain_username": "user", "sasl_plain_password": password}
+    for change in (lambda: secret.write_text("new"), lambda: secret.write_text(""), secret.unlink):
+        change()
+        assert await SaslPlainAuthenticator(**login).step(None) == (b"user\0user\0new", True)
+        assert ScramAuthenticator(**login, sasl_mechanism="SCRAM-SHA-256")._sasl_plain_password == b"new"
 
 
 class ScriptedCoordinator:

@@ -84,3 +84,29 @@ def test_authority_with_the_defaults_of_openssl_is_accepted_only_for_its_own_nam
     for ca_file, host in ("other.pem", "mqtt.example"), ("ca.pem", "other.example"):
         with pytest.raises(ssl.SSLCertVerificationError):
             shake_hands(create_client_context(ca_file), server, host)
+
+
+def create_authority(directory):
+    directory.mkdir()
+    authority = LocalAuthority(directory)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(authority.certificate, authority.key)
+    return authority.ca.read_text(), server
+
+
+def test_context_in_use_trusts_only_the_last_usable_version_of_its_file(tmp_path, caplog):
+    old_ca, old_server = create_authority(tmp_path / "old")
+    new_ca, new_server = create_authority(tmp_path / "new")
+    file = tmp_path / "ca.pem"
+    file.write_text(old_ca)
+    context = client_context(str(file))
+    shake_hands(context, old_server, "localhost")
+
+    for contents in (new_ca, old_ca[:100]):
+        file.write_text(contents)
+        for each in (context, client_context(str(file))):
+            shake_hands(each, new_server, "localhost")
+            for server, host in (old_server, "localhost"), (new_server, "other.example"):
+                with pytest.raises(ssl.SSLCertVerificationError):
+                    shake_hands(each, server, host)
+    assert [str(file) in message for message in caplog.messages] == [True]

@@ -8,9 +8,10 @@ import socket
 from pathlib import Path
 
 import pytest
+from support.certificates import LocalAuthority
 from support.value_histories import read_points, set_value
 
-from triplewire.broker.config import load
+from triplewire.broker.config import Config, build_section, load
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.checking import check_settings
@@ -325,3 +326,19 @@ def test_list_of_all_graphs_gets_a_warning_if_it_omits_granted_own_graphs(tmp_pa
     security = ["security.enabled=true", "security.directory=keys", f"security.permissions={path}"]
     config = load(environment={}, overrides=[*security, "inference.rules=rdfs-plus", f"inference.graphs={graphs}"])
     assert sum("inference.graphs" in warning for warning in check_settings(config).warnings) == count
+
+
+@pytest.mark.parametrize("setting", ["journal.secret", "journal.ca", "follow.ca", "security.provider_ca"])
+def test_file_that_is_emptied_while_in_use_is_a_problem(tmp_path, setting):
+    file = LocalAuthority(tmp_path).ca
+    sections = {
+        "journal": {"kafka": "kafka+ssl://user@127.0.0.1:1", "secret": __file__},
+        "security": {"enabled": True, "provider": "https://127.0.0.1:1", "audience": "broker"},
+    }
+    section, name = setting.split(".")
+    sections.setdefault(section, {})[name] = str(file)
+    config = build_section(Config, sections)
+    check_settings(config)
+    file.write_text("")
+    with pytest.raises(ConfigError, match=setting):
+        check_settings(config)

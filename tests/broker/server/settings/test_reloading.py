@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
+from unittest.mock import AsyncMock, Mock
 
 import httpx
 import pytest
@@ -21,7 +22,10 @@ from support.subscriber import Subscriber, fold
 from support.value_histories import EX, HTTP, get_history, observe, read_values, set_value, update
 from support.waiting import wait_until
 
+from triplewire.broker.server.access.credentials import ReloadableCredentials
 from triplewire.broker.server.app import serve_broker
+from triplewire.broker.server.settings.checking import check_settings
+from triplewire.broker.server.settings.reloading import SettingsReloader
 from triplewire.broker.server.settings.source import SettingsSource
 from triplewire.clients.commands.reload import reload
 
@@ -393,3 +397,17 @@ def test_no_total_falls_when_sections_are_replaced_or_removed(reloadable, data, 
     after = read_totals()
     assert [name for name in before if after[name] < before[name]] == []
     assert expected.items() <= after.items()
+
+
+async def test_new_cluster_key_needs_a_restart(tmp_path):
+    key = tmp_path / "cluster.key"
+    key.write_text("a" * 44)
+    security = {"enabled": True, "cluster_key": str(key)}
+    write_settings(tmp_path / "broker.toml", {"journal": {"kafka": "127.0.0.1:1"}, "security": security})
+    source = SettingsSource(tmp_path / "broker.toml", ())
+    applier = Mock(settings=check_settings(source.load_again()[0]), apply=AsyncMock())
+    reloader = SettingsReloader(applier, source, ReloadableCredentials(None, lambda: True))
+    async with reloader.running():
+        assert (await reloader.reload())["needs_restart"] == []
+        key.write_text("b" * 44)
+        assert (await reloader.reload())["needs_restart"] == ["security.cluster_key"]

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
+import socket
+import ssl
 import threading
+from contextlib import suppress
 from email.utils import formatdate
 from types import SimpleNamespace
 
 import pytest
+from support.certificates import LocalAuthority
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config.connectors import OutputConfig
@@ -110,3 +115,35 @@ def test_invalid_secret_error_names_the_setting_but_not_the_secret(tmp_path, wri
         read_signing_key("outputs.a.secret", str(path))
     assert str(raised.value).startswith("outputs.a.secret")
     assert "AAAA" not in str(raised.value)
+
+
+async def test_expired_client_certificate_is_an_ordinary_failure_until_it_is_renewed(tmp_path):
+    authority = LocalAuthority(tmp_path)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority.ca)
+    context.load_cert_chain(authority.certificate, authority.key)
+    context.verify_mode = ssl.CERT_REQUIRED
+
+    def receive_one_request():
+        with context.wrap_socket(listener.accept()[0], server_side=True, do_handshake_on_connect=False) as connection:
+            with suppress(ssl.SSLError):
+                connection.do_handshake()
+                connection.sendall(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+            while socket.socket.recv(connection, 4096):  # closing first could overtake the TLS alert
+                pass
+
+    async def send():
+        await asyncio.gather(asyncio.to_thread(receive_one_request), webhook.send([EVENT]))
+
+    authority.certify(days=-1)
+    files = {"ca": str(authority.ca), "certificate": str(authority.certificate), "certificate_key": str(authority.key)}
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"https://127.0.0.1:{listener.getsockname()[1]}/"
+        webhook = WebhookSink("outputs.a", "/outputs/a", OutputConfig(url=url, **files))
+        with pytest.raises(EventDeliveryError) as failure:
+            await send()
+        assert not failure.value.event_may_be_too_large
+        authority.certify()
+        await send()
+        authority.key.write_text("")
+        await send()
+        await webhook.close()
