@@ -45,9 +45,10 @@ def _encode_sse_event(event: Item) -> bytes:
     """Encode a server-sent event whose `id` a browser returns as Last-Event-ID. A heartbeat becomes a comment."""
     if event.command == HEARTBEAT_COMMAND:
         return b":\n\n"
-    if event.event_type == POSITION_EVENT_TYPE and not event.aggregator_ids:  # Published events have some.
-        return b"id: %b\n\n" % event.event_id.encode()  # Without data, a browser dispatches nothing (HTML, 9.2.6).
-    return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_event_as_json(event))
+    # Some libraries ignore an ID without data, so a position is a whole event. Its name hides it from `onmessage`.
+    is_position = event.event_type == POSITION_EVENT_TYPE and not event.aggregator_ids  # Published events have some.
+    name_line = b"event: position\n" if is_position else b""
+    return b"%bid: %b\ndata: %b\n\n" % (name_line, event.event_id.encode(), encode_event_as_json(event))
 
 
 ZTREAMY_WIRE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda batch: batch.ztreamy_format_bytes)

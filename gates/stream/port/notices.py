@@ -91,13 +91,17 @@ def encode_opening_event(
     if not position or encoding.uses_deflate:
         return b""
     if has_gap and request.wants_gap_event:
-        return _encode_event(feed, encoding, create_history_gap_event(position, feed.source_id))
-    if encoding.has_position_events or encoding.wire_format is SSE_FORMAT:
-        return _encode_event(feed, encoding, create_position_event(position))
-    return b""
+        data = _encode_event(feed, encoding, create_history_gap_event(position, feed.source_id))
+    elif encoding.has_position_events:
+        data = _encode_event(feed, encoding, create_position_event(position))
+    elif encoding.wire_format is SSE_FORMAT:
+        # This client expects no event. A browser keeps an ID without data, and dispatches nothing (HTML, 9.2.6).
+        data = b"id: %b\n\n" % position.encode()
+    else:
+        return b""
+    return encode_http_chunk(data) if encoding.uses_chunked_encoding else data
 
 
 def _encode_event(feed: Feed, encoding: ResponseEncoding, event: Item) -> bytes:
     entry = StreamEntry(0, event, feed.history.clock())
-    data = encoding.wire_format.encode_batch(StreamEntryBatch(feed.name, (entry,)))
-    return encode_http_chunk(data) if encoding.uses_chunked_encoding else data
+    return encoding.wire_format.encode_batch(StreamEntryBatch(feed.name, (entry,)))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 from websockets.asyncio.client import connect
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.wire.items import Item, encode_event
+from triplewire.broker.wire.positions import POSITION_EVENT_TYPE, parse_position
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 from triplewire.gates.stream.filters.unparsed_events import UNPARSED_EVENTS
@@ -135,3 +137,24 @@ async def test_unusual_requests_get_the_right_responses(head, expected):
         client = await port.connect()
         client.writer.write(head + b"\r\n\r\n")
         assert expected in await client.reader.readuntil(b"\r\n\r\n")
+
+
+@pytest.mark.parametrize("query", ["gap-event=1", "positions=1"])
+async def test_requested_positions_are_named_server_sent_events_with_data(port, query):
+    client = await port.follow(f"/events/stream?{query}", "Accept: text/event-stream")
+    opening = await client.text()
+    await port.publish("a")
+    first, event, last, _ = (opening + await client.text()).decode().split("\n\n")
+    assert event.startswith("id: a\ndata: ")
+    for position, event_id in ((first, ""), (last, "a")):
+        fields = dict(line.split(": ", 1) for line in position.split("\n"))
+        assert fields["event"] == "position"
+        assert fields["id"] == json.loads(fields["data"])["Event-Id"]
+        assert parse_position(fields["id"]).event_id == event_id
+
+
+async def test_other_server_sent_events_start_with_only_an_id(port):
+    client = await port.follow("/events/stream", "Accept: text/event-stream")
+    assert await client.text() == f"id: {client.headers['triplewire-position']}\n\n".encode()
+    await port.post([item("a", event_type=POSITION_EVENT_TYPE)])
+    assert re.fullmatch(rb"id: a\ndata: .*\n\n", await client.text())
