@@ -215,8 +215,8 @@ class FilteredFeed(FeedWrapper):
             if self.history.last_event_number >= number:
                 return
             self._last_event_at = self._last_batch_at = self._router.clock()
+            self.history.last_event_number = number  # first, because the heartbeat's ID names the event there
             batch = StreamEntryBatch(self.name, (create_heartbeat(self.history, number, self.source_id),))
-            self.history.add(batch.entries)
             self._notify(_Signal.EVENTS, batch)
             self._notify(_Signal.BATCH, batch)
 
@@ -490,4 +490,6 @@ class FilterRouter:
 
     def _on_stream_closed(self) -> None:
         for view in tuple(self._views_by_query_string.values()):
+            # A restart loses the views' histories, so consumers need a position that the stream's own history has.
+            view.send_heartbeat_if_idle(math.inf)
             view.close()

@@ -229,3 +229,38 @@ async def test_consumers_of_a_restarted_relay_get_each_event_or_learn_of_the_gap
                 assert consumer.received in ([GAP, end], [GAP, last, end]), consumer
             else:
                 assert consumer.received == [*missed, end], consumer
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("workers", [0, 2])
+async def test_orderly_restart_of_a_kept_stream_is_no_gap_for_consumers_with_filters(tmp_path, workers):
+    world = World(random.Random(0), tmp_path, {"keep": True}, workers)
+    await world.start()
+    try:
+        async with httpx.AsyncClient(timeout=None, trust_env=False) as http:
+            kinds = (PythonConsumer, EventSource, WebSocket)
+            consumers = [kind(world.url, tmp_path, http, only) for kind in kinds for only in ("alarm", "fault")]
+            mirror = Mirror(f"{world.url}/stream?event-type=alarm", tmp_path, http, "alarm")
+            mirror.count_consumers = lambda: 1
+            consumers.append(mirror)
+            for _ in range(2):
+                start = len(world.log)
+                await world.publish(world.create_event("alarm" if start else "reading"))  # while all are away
+                async with contextlib.AsyncExitStack() as visits:
+                    for consumer in consumers:
+                        await visits.enter_async_context(consumer.visit())
+                    await until(lambda: world.server.consumer_count == len(consumers))
+                    await world.publish(world.create_event("alarm"))
+                    await world.publish(world.create_event("fault"))
+                    await until(
+                        lambda: all(each.received[-1:] == world.list_events(each, 0)[-1:] for each in consumers)
+                    )
+                    for _ in range(2 * BUFFER_EVENTS):
+                        await world.publish(world.create_event("reading"))
+                    await world.restart()
+                    await until(lambda: world.server.consumer_count == 3)  # Python's consumers and the mirror return.
+                for consumer in consumers:
+                    assert consumer.received == world.list_events(consumer, start), consumer
+    finally:
+        await world.stop()
