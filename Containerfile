@@ -7,7 +7,8 @@
 # Anyone who can reach a published port can read and write. To require tokens and TLS, with a certificate in ./tls:
 #
 #   podman run --rm -p 8443:8443 -p 9443:9443 -v triplewire:/var/lib/triplewire -v ./tls:/tls:ro triplewire \
-#     serve --secure --host 0.0.0.0 --set tls.certificate=/tls/server.pem --set tls.key=/tls/server.key
+#     serve --secure --config /etc/triplewire/broker.toml --host 0.0.0.0 \
+#     --set tls.certificate=/tls/server.pem --set tls.key=/tls/server.key
 
 FROM docker.io/library/python:3.13-slim AS build
 WORKDIR /source

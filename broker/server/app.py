@@ -19,7 +19,6 @@ from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
-from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.runtime.supervisor import Supervisor
@@ -244,6 +243,4 @@ def run(
         if is_database_damage(error.__cause__):
             remedy = "replace this file with the one from a backup, or set it aside with --repair"
             raise StoreError(f"{error}; {remedy}") from error
-        if isinstance(error, ConfigError) and is_out_of_space(error):  # systemd gives up after an invalid setting
-            raise StoreError(str(error)) from error
         raise

@@ -339,13 +339,16 @@ def test_image_listens_on_exposed_ports_and_stores_data_in_its_volume(load_serve
 
 
 @pytest.mark.usefixtures("image_environment")
-def test_secure_command_in_the_containerfile_binds_tls_publicly_and_http_to_loopback(load_serve_config):
+def test_secure_command_in_the_containerfile_binds_tls_publicly_and_http_to_loopback(load_serve_config, tmp_path):
+    (tmp_path / "broker.toml").write_text("[scheduler]\nqueue_size = 7", encoding="utf-8")
     text = (ROOT / "Containerfile").read_text(encoding="utf-8")
+    text = text.replace("\\\n#     --", "--").replace("/etc/triplewire", str(tmp_path))
     (arguments,) = re.findall(r"^#\s+(serve --secure .*)$", text, re.MULTILINE)
 
     config = load_serve_config(shlex.split(arguments))
 
     assert config.security.enabled
+    assert config.scheduler.queue_size == 7
     assert (config.tls.host, config.http.host) == ("0.0.0.0", "127.0.0.1")
 
 
@@ -394,6 +397,7 @@ def test_systemd_unit_uses_the_reload_signal_and_usage_exit_code_of_the_broker()
     assert unit_values("ExecReload") == ["/bin/kill -HUP $MAINPID"]
     assert unit_values("RestartPreventExitStatus") == [str(cli.EXIT_USAGE)]
     assert unit_values("StartLimitIntervalSec") == ["0"]
+    assert all("time-sync.target" in unit_values(key)[0].split() for key in ("Wants", "After"))
     assert unit_values("KillMode") == ["mixed"]
     assert unit_values("OOMPolicy") == ["continue"]
     assert unit_values("WorkingDirectory") == [f"%E/{unit_values('ConfigurationDirectory')[0]}"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import logging
 import os
 import resource
@@ -14,6 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 import uvloop
+from support.faults import small_disk
 
 from triplewire.broker.config import LogConfig
 from triplewire.broker.server import programs
@@ -65,3 +67,15 @@ def test_process_setup_raises_the_open_file_limit_and_quiets_library_loggers(res
 def test_plain_start_imports_no_library_that_only_optional_features_need():
     script = "import sys, triplewire.broker.server.app; print(*{'starlette', 'yaml', 'jwt'} & sys.modules.keys())"
     assert not subprocess.check_output([sys.executable, "-P", "-c", script]).strip()
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("arguments", [["serve", "--secure"], ["tracker"]])
+def test_server_on_a_read_only_disk_exits_with_the_status_that_systemd_retries(tmp_path, arguments):
+    with small_disk(tmp_path / "disk", 1) as disk:
+        subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
+        command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments, "--data", disk]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    assert result.returncode == 1
+    assert os.strerror(errno.EROFS) in result.stderr
